@@ -16,9 +16,10 @@ fn main() {
         "cargo::rustc-env=DTA_COMMIT={}",
         commit.as_deref().unwrap_or("unknown commit")
     );
+
     let is_set = |name| std::env::var_os(name).is_some();
     if is_set("DTA_CHECKED_BUILD") && is_set("CARGO_CFG_DEBUG_ASSERTIONS") {
-        // The tests start it many thousand times. At each start the loader would rewrite 200,000 addresses.
+        // The tests start the program many thousand times. At each start the loader would rewrite 200,000 addresses.
         println!("cargo::rustc-link-arg=-no-pie");
     }
 }
@@ -26,6 +27,7 @@ fn main() {
 fn checked_out() -> Option<String> {
     // Otherwise git would report the commit of a repository in a parent directory.
     Path::new(".git").exists().then_some(())?;
+
     for name in ["HEAD", "logs/HEAD"] {
         let path = git(&["rev-parse", "--git-path", name])?;
         if Path::new(&path).exists() {

@@ -1,6 +1,6 @@
 //! CSV (RFC 4180) for spreadsheets. A spreadsheet must never read logged text as a formula.
 
-/// One line, ending in CR LF. Only the fields that need it are [`quoted`].
+/// One line, ending in CR LF. Only the fields that need it go through [`quoted`].
 pub(crate) fn line<'a>(fields: impl IntoIterator<Item = &'a str>) -> String {
     let field = |text: &str| match is_a_formula(text) || text.contains([',', '"', '\r', '\n']) {
         true => quoted(text),

@@ -38,7 +38,7 @@ impl Wanted {
         read_public_key(&self.key)
     }
 
-    /// The order for one D-TA.
+    /// Builds the key request for one D-TA.
     pub(crate) fn order(
         &self,
         key: &VerifyingKey,
@@ -61,6 +61,7 @@ impl Wanted {
                 return Err(never("is not after --not-before"));
             }
         }
+
         Ok(KeyOrder {
             authority,
             customer: customer.to_owned(),
@@ -86,6 +87,7 @@ pub(crate) fn read_public_key(path: &Path) -> Result<VerifyingKey> {
             path: path.to_owned(),
             source,
         })?;
+
     import_public_key(&bytes).map_err(|source| {
         KeyFileError::NoKey {
             path: path.to_owned(),

@@ -232,6 +232,7 @@ fn broken(command: &str) -> String {
             _ => parts.push(word.to_owned()),
         }
     }
+
     let mut lines = vec![String::from(" ")];
     for part in parts {
         let last = lines.last_mut().expect("there is a first line");
@@ -244,5 +245,6 @@ fn broken(command: &str) -> String {
             last.push_str(&part);
         }
     }
+
     lines.join("\n")
 }

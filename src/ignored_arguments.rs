@@ -201,7 +201,8 @@ const RULES: &[(&[&str], &[Rule])] = &[
     ),
 ];
 
-/// Each ignored argument of a command line, with the words for its mode. `program` must have parsed `matches`.
+/// Each ignored argument of a command line, with a description of the mode that ignores it. `program` must have parsed
+/// `matches`.
 pub(crate) fn find(program: &Command, matches: &ArgMatches) -> Vec<(String, String)> {
     let name = crate::full_name(matches);
     let (command, matches) = innermost(program, matches);
@@ -240,7 +241,7 @@ fn innermost<'a>(command: &'a Command, matches: &'a ArgMatches) -> (&'a Command,
 }
 
 impl Mode {
-    /// The words for this mode in a warning. `None` if the `given` arguments do not select it.
+    /// Describes this mode for a warning. `None` if the `given` arguments do not select it.
     fn describe(self, command: &str, given: &[&Arg]) -> Option<String> {
         let first_of = |flags: &str| {
             let found = given.iter().find(|it| is_listed(it, flags));

@@ -1,8 +1,10 @@
 //! `dta`: one binary, with a subcommand per role and task.
 //!
-//! The servers are `dta hsm`, `dta authority` and `dta proxy`, plus `dta verifier` and `dta portal` for the login. The
-//! other subcommands are tools for people. This file only parses the command line and dispatches. The crate is a library
-//! so that the fuzz targets can call its parsers.
+//! The servers are `dta hsm`, `dta authority` and `dta proxy`, plus `dta verifier` and `dta portal` for the login
+//! service. The other subcommands are tools for people. This file only parses the command line and dispatches.
+//!
+//! The crate is the top of the dependency graph: it may use every process and library, and none of them uses it. It is
+//! a library so that the fuzz targets can call its parsers.
 #![forbid(unsafe_code)]
 
 // Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
@@ -183,9 +185,11 @@ enum HsmCommand {
 pub fn main() -> ExitCode {
     server_support::process::allow_huge_pages(false);
     let cli = read_command_line();
+
     server_support::monitor::COMMIT.get_or_init(|| env!("DTA_COMMIT"));
     server_support::monitor::VERSION.get_or_init(|| env!("CARGO_PKG_VERSION"));
     ceremony::terminal::prompts::PLUGIN_DIALOGUE.install();
+
     if cli.non_interactive {
         cli_support::console::never_ask();
     }
@@ -200,6 +204,7 @@ pub fn main() -> ExitCode {
         let has_vendor_code = matches!(cli.command, Command::Hsm(_));
         let error = run(cli.command).err();
         let code = error.as_ref().map_or(0, |error| error.exit() as u8);
+
         server_support::logs::finish(move || error.iter().for_each(term::print));
         if has_vendor_code {
             server_support::process::exit_without_handlers(code);
@@ -230,7 +235,8 @@ impl Command {
 
 fn read_command_line() -> Cli {
     let mut program = Cli::command();
-    // Laying out the help of every command takes longer than most commands do, so only a reader of it waits for that.
+    // Formatting the help of every command takes longer than most commands do, so it happens only for help or a usage
+    // error.
     let matches = program
         .try_get_matches_from_mut(std::env::args_os())
         .inspect_err(commands::request::print_usage_error)
@@ -249,7 +255,8 @@ fn read_command_line() -> Cli {
     cli
 }
 
-/// Its help and usage errors use colour only where allowed, and never exceed 80 columns, even in a file.
+/// The command with its formatted help. Help and usage errors use colour only where allowed, and never exceed 80
+/// columns, even in a file.
 fn command_for_a_reader() -> clap::Command {
     let mut command = help::laid_out(Cli::command());
     if !term::is_coloured() {
@@ -271,6 +278,7 @@ fn run(command: Command) -> Result {
     // Nearly every command sees a key, a share or a PIN.
     server_support::process::forbid_core_dumps()
         .map_err(|error| Error::new(Exit::Failed, error))?;
+
     match command {
         Command::Hsm(args) => match args.command {
             None => run_hsm(&args.config, ceremony::cli::last_try(args.spend_last_try)),

@@ -20,6 +20,7 @@ fn print_error(text: &str) {
     if !std::io::stderr().is_terminal() || !is_coloured() {
         return console::print_complaint(label, text);
     }
+
     let bold = "\u{1b}[1;31merror:\u{1b}[0m ";
     for line in console::wrapped(label, text) {
         console::note(&format!("{}\n", line.replacen(label, bold, 1)));

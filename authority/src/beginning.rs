@@ -1,11 +1,12 @@
-//! Why this log began after another, which a customer wants to know before it accepts the new one.
+//! Why this log replaced an earlier one. A customer wants to know that before it accepts the new log.
 
 use std::path::Path;
 
 use audit::Event;
 use wire::api::{LogBeginning, LogCause};
 
-/// What the first entry says. `None` for the log of the founding, and once the first shard has been archived.
+/// Reads the cause from the log's first entry. `None` for the log of the initial ceremony, and once the first shard has
+/// been archived.
 pub(crate) fn of_log(directory: &Path) -> Option<LogBeginning> {
     let (time, event) = audit::first_entry(directory)?;
     let (cause, backup, backup_made) = match event {
@@ -13,6 +14,7 @@ pub(crate) fn of_log(directory: &Path) -> Option<LogBeginning> {
         Event::CeremonyRecover { backup, .. } => (LogCause::Recovery, backup, None),
         _ => return None,
     };
+
     Some(LogBeginning {
         time: time.unix_seconds(),
         cause,

@@ -70,7 +70,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 /// How long to wait before retrying an HSM that failed to destroy a key.
 pub(crate) const RETIRE_PAUSE: Duration = Duration::from_secs(30);
 
-/// The controller. One operation at a time.
+/// Runs the operations that change the authority's state, one at a time.
 pub(crate) struct Controller {
     pub(crate) shared: Shared,
     state: Mutex<ControllerState>,
@@ -98,7 +98,7 @@ pub(crate) struct ControllerState {
     pub(crate) dead_spares: Vec<quorum::HsmKey>,
     /// An open drill, or a backup that was uploaded for a drill.
     pub(crate) drills: Drills,
-    /// Each customer's split, until that split has given this D-TA a part.
+    /// Each customer's split, until that split has given this D-TA a threshold share.
     pub(crate) splits: BTreeMap<CustomerId, split::Pending>,
 }
 
@@ -147,6 +147,7 @@ impl Controller {
                 | Op::KeyAdd { .. }
                 | Op::KeyRevoke { .. }
         );
+
         let effect = Effect::of(&op);
         let before = self.shared.status.fingerprint();
         let done = self.perform_now(op, operator);
@@ -184,12 +185,15 @@ impl Controller {
             // An urgent lock must not wait behind an operation that is stuck on a slow HSM.
             self.shared.vault.seal();
         }
+
         // Check before taking the controller, so that a hanging HSM does not delay a suspension queued behind this.
         if Effect::of(&op) == Effect::Gives && self.shared.vault.with(|_| ()).is_ok() {
             self.shared.checkpointer.check_ready()?;
         }
+
         let mut controller = self.occupy();
         self.expire(&mut controller);
+
         // A backup can still rescue a database whose file was deleted.
         if !matches!(
             op,
@@ -199,6 +203,7 @@ impl Controller {
                 with_remedy(problem, Some(Hindrance::StateDisplaced.remedy()))
             })?;
         }
+
         let answer = match op {
             Op::ClockConfirm {} => self.confirm_clock(operator).map(Answer::from),
             Op::Status {} => Ok(self.shared.status.report().into()),
@@ -288,6 +293,7 @@ impl Controller {
         if matches!(controller.phase, Phase::Stopping) {
             return;
         }
+
         self.expire(&mut controller);
         // A change held up by a blocked log is logged and served once the log works again.
         if self.shared.status.hindrance().is_none()
@@ -296,11 +302,13 @@ impl Controller {
             tracing::warn!(%problem, "the last change is not logged yet");
         }
         self.look_after_drills(&mut controller);
+
         let due = |time: &Instant| *time <= Instant::now();
         // An HSM that was removed while unreachable still has keys that must be destroyed.
         if controller.retire_again.is_none() && !self.shared.status.owed_keys().is_empty() {
             controller.retire_again = Some(Instant::now() + RETIRE_PAUSE);
         }
+
         // The new keys of an open reshare or change of HSMs are not leftovers.
         let open = controller.change.is_some();
         let may_write = self.shared.owner.may_write();
@@ -343,6 +351,7 @@ impl Controller {
         controller.splits.clear();
         let why = if operator.is_some() { "locked" } else { reason };
         self.close_drill(controller, why);
+
         let event = match &controller.phase {
             Phase::Sealed(_) | Phase::Stopping => return,
             Phase::Unlocked(_) => Event::Locked {
@@ -354,10 +363,12 @@ impl Controller {
                 reason: why.to_owned(),
             },
         };
+
         controller.phase = Phase::Sealed(Sealed);
         self.note(&controller.phase);
         self.publish();
         tracing::info!(reason, "sealed");
+
         if let Err(error) = self.shared.log.append_blocking(event) {
             tracing::error!(%error, "wiped the secrets, but could not write the audit entry");
         }
@@ -370,21 +381,25 @@ impl Controller {
             .splits
             .values_mut()
             .for_each(|pending| pending.expire(now));
+
         if controller.change.as_mut().is_some_and(OpenChange::expire) {
             self.abort_change(controller, "expired");
         }
+
         let Phase::Unlocking(unlocking) = &mut controller.phase else {
             return;
         };
         if !unlocking.session.expire(Instant::now()) {
             return;
         }
+
         let event = Event::SessionClosed {
             session: unlocking.id(),
             reason: "expired".to_owned(),
         };
         controller.phase = Phase::Sealed(Sealed);
         self.note(&controller.phase);
+
         tracing::info!("the unlock session expired; wiped its shares");
         if let Err(error) = self.shared.log.append_blocking(event) {
             tracing::error!(%error, "could not write the end of the session to the audit log");
@@ -426,6 +441,7 @@ impl Controller {
                 .collect()
         };
         let keys = self.shared.vault.with(rows).ok();
+
         let before = Snapshot::clone(&self.shared.snapshots.borrow());
         self.shared.snapshots.send_replace(Arc::new(Snapshot {
             keys,

@@ -14,8 +14,9 @@
 //! | `reload` | the settings that a SIGHUP reads again |
 //! | `status` | whether the authority issues, and why not |
 //!
-//! The authority talks only to local operators and to proxies, and loads no vendor code. It writes secrets only to the
-//! state directory, and only sealed.
+//! The authority talks only to local operators, to proxies and to `dta hsm`, and loads no vendor code. It writes
+//! secrets only to the state directory, and only encrypted. It may use only libraries in `crates/`, and none that
+//! reaches a terminal, a holder's key file or the login service.
 #![forbid(unsafe_code)]
 
 mod beginning;
@@ -84,6 +85,7 @@ pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
+
     let (file, config) = ConfigFile::<Config>::open(file)?;
     refuse_root_in(&config.state_dir)?;
     process::check_file_limit(NEEDED_FILES);
@@ -91,9 +93,11 @@ pub fn run(file: PathBuf) -> Result {
         let remedy = error.remedy();
         Error::new(Exit::Failed, error).remedy_is(remedy)
     })?;
+
     let remote = serve::remote::Setup::configured(&config)?;
     let found = start::open(&config, start::digests(file.hash_at_start())?)?;
     let reloader = Reloader::new(file, hangups);
+
     let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
     let served = runtime.block_on(serve(config, remote, found, inherited, reloader));
     // A thread may still be waiting for a hanging disk.
@@ -116,6 +120,7 @@ async fn serve(
     reloader: Reloader,
 ) -> Result {
     let shutdown = Shutdown::on_signals().map_err(|error| Error::new(Exit::Failed, error))?;
+
     // A monitoring user is not in the authority's group. The kernel identifies the caller in either case.
     let mode = if config.monitor_users.is_empty() {
         0o660
@@ -129,6 +134,7 @@ async fn serve(
         Some(setup) => Some(setup.bind().await?),
         None => None,
     };
+
     let parts = assemble(&config, found);
     let metrics = Metrics::new(
         &config,
@@ -156,6 +162,7 @@ async fn serve(
         shutdown: shutdown.clone(),
     };
     let proxy_users = AllowedUsers::own_and(&config.proxy_users);
+
     let tasks = tokio::spawn(parts.tasks.clone().run(shutdown.clone()));
     let operators = tokio::spawn(operators.serve(operator_socket, shutdown));
     tracing::info!(
@@ -172,10 +179,12 @@ async fn serve(
             tracing::error!(%error, "a task failed with an internal error");
         }
     }
+
     let tasks = parts.tasks;
     if let Err(error) = tokio::task::spawn_blocking(move || tasks.finish()).await {
         tracing::error!(%error, "the cleanup at the end of the run failed with an internal error");
     }
+
     tracing::info!("stopped");
     Ok(())
 }
@@ -208,12 +217,14 @@ fn assemble(config: &Config, found: Found) -> Parts {
         backups,
         orders,
     } = found;
+
     let chain = state.chain().clone();
     let authority_id = chain.authority_id().to_string();
     let token = || Token::new(&config.hsm_socket, &node);
     let impatient = || Token::impatient(&config.hsm_socket, &node);
     let vault = Arc::new(Vault::default());
     let owner = Arc::new(Owner::new(&config.hsm_socket, &node, &log));
+
     let hsm_sockets = std::iter::once(&config.hsm_socket).chain(&config.other_hsm_sockets);
     let status = StatusSource::new(
         SealedState::of(&state),
@@ -224,6 +235,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
     );
     let status = Arc::new(status.with_start(drills, keys, restore, base::Hex(digests.binary)));
     status.note_backup(last_backup);
+
     let sealed = Snapshot {
         authority_id: authority_id.clone(),
         public_authority: config.public_authority.as_str().to_owned(),
@@ -232,6 +244,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
     };
     let (sender, snapshots) = watch::channel(Arc::new(sealed));
     let acks = Arc::new(ProxyAcks::default());
+
     let names = Names {
         public_authority: config.public_authority.as_str().to_owned(),
         authority_id: AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes()),
@@ -242,6 +255,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         node: node.clone(),
         log_began: beginning::of_log(&config.state_dir.join(AUDIT_DIR)),
     };
+
     let checkpointer = Checkpointer::new(
         Arc::clone(&log),
         Arc::clone(&status),
@@ -250,6 +264,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         compared,
     );
     let checkpointer = Arc::new(checkpointer);
+
     let controller = Controller::new(
         Shared {
             token: token(),
@@ -274,6 +289,7 @@ fn assemble(config: &Config, found: Found) -> Parts {
         unlogged,
     );
     let controller = Arc::new(controller.with_revocation_book(revocations));
+
     let setup = Setup {
         names,
         identification,

@@ -17,6 +17,7 @@ pub(crate) fn audit_unavailable(error: AppendError) -> Problem {
     ) {
         tracing::error!(%error, "nothing is issued: could not write an entry to the audit log");
     }
+
     match error {
         AppendError::QueueFull { .. } => overloaded(NoPlace),
         error => {

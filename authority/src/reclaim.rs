@@ -41,6 +41,7 @@ impl Controller {
                 Some("stop the sealed authority, and run the same command again"),
             )
         })?;
+
         // The other machine may have destroyed the keys that were made for an open change.
         controller.refuse_open_change()?;
         controller.settle_manifest()?;
@@ -79,6 +80,7 @@ pub fn reclaim_stopped(config: &Config, operator: Operator) -> base::Result<HsmR
         log_options(config),
     );
     let (log, recovered) = opened.map_err(StartError::from)?;
+
     compare_registry(&state, &recovered)?;
     refuse_older_manifest(chain, &recovered)?;
     if log.pending_restore(&recovered)?.is_some() {

@@ -52,11 +52,11 @@ pub(crate) struct Found {
     pub(crate) drills: DrillBook,
     /// The destroyed seal keys recorded in the log.
     pub(crate) keys: KeyBook,
-    /// Identifies the plan of the last founding, recovery or reshare.
+    /// Identifies the plan of the latest initial ceremony, recovery or reshare.
     pub(crate) plans: PlanBook,
     /// The revocations recorded in the log, if there was a recent restore.
     pub(crate) revocations: RevocationBook,
-    /// Unix seconds.
+    /// When the last backup was created, in Unix seconds.
     pub(crate) last_backup: Option<u64>,
     pub(crate) backups: BackupBook,
     pub(crate) orders: OrderBook,
@@ -91,6 +91,8 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     let compared = is_compared(token.compare(state.chain()).map(drop))?;
     let others = OtherHsms::new(&config.other_hsm_sockets);
     others.refuse_older(state.chain(), &token)?;
+
+    // One pass over the log rebuilds all the trackers.
     let key = verifier_of_all(state.chain(), &node);
     let options = log_options(config);
     let (mut drills, mut keys) = (DrillBook::new(config.drill_days), KeyBook::default());
@@ -99,11 +101,13 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     let (mut is_restored, mut patience) = (false, Patience::default());
     let (mut last_backup, backups) = (None, BackupBook::default());
     let (mut orders, mut names) = (OrderBook::default(), KeyNames::load(&config.state_dir)?);
+
     let (log, recovered) = Log::open_with(&directory, &key, options, |entry, weight| {
         patience.ask(entry);
         ledger.read(entry, weight, now);
         orders.read(entry);
         is_restored |= entry.event == "restored";
+
         if !weight.is_signed() {
             if entry.event == "seal-key-destroyed"
                 && let Ok(event) = entry.event()
@@ -112,6 +116,7 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
             }
             return;
         }
+
         if entry.event == "backup-made" {
             last_backup = Some(entry.wall().unix_seconds());
         }
@@ -132,10 +137,12 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
             keys.note(&event);
         }
     })?;
+
     let compared = compared && is_compared(compare_log(token.client(), state.chain(), &log))?;
     if compared {
         tracing::info!("the token agrees with the state directory");
     }
+
     if let Some(first) = recovered.unsigned {
         tracing::warn!(
             first,
@@ -149,6 +156,7 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
             "removed an incomplete write from the end of the audit log"
         );
     }
+
     // Revocations still need recovering until the first unlock after a restore, however long ago the restore was.
     let was_unlocked = recovered.registry.session.is_some();
     let (revocations, restore) = if is_restored || !was_unlocked {
@@ -156,6 +164,7 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     } else {
         Default::default()
     };
+
     let agreed = compare_registry(&state, &recovered).and_then(|unlogged| {
         refuse_destroyed(&keys, state.chain(), unlogged)?;
         refuse_older_manifest(state.chain(), &recovered)?;
@@ -166,10 +175,12 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         log.append_blocking(Event::StartRefused { reason })?;
     }
     let unlogged = agreed?;
+
     state.pass_over(names.keep()?);
     if let Err(error) = state::reserve_for_secrets(state.count_master_keys()?) {
         warn_of_unlocked_memory(&error);
     }
+
     let generation = state.generation()?;
     log.append_start(|unsigned| Event::Start {
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -178,6 +189,7 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         generation,
         unsigned,
     })?;
+
     Ok(Found {
         state,
         log: Arc::new(log),
@@ -202,7 +214,7 @@ pub(crate) fn log_options(config: &Config) -> Options {
     Options {
         anchor_dir: Some(config.anchor_dir.clone()),
         shards: config.shards(),
-        // A day more than the ledger keeps.
+        // A day more than the usage tracker keeps.
         look_back: Duration::from_secs(33 * 24 * 3_600),
         ..Options::default()
     }
@@ -222,6 +234,7 @@ fn read_what_was_lost(
         names.read(entry);
         PendingRestore::follow(&mut restore, entry, weight);
     })?;
+
     // Archived shards matter only until the first unlock has recovered their revocations.
     match book.lacks().filter(|_| !was_unlocked) {
         None => Ok((book, restore)),
@@ -287,6 +300,7 @@ pub(crate) fn compare_registry(
         session,
         latest: known.latest,
     };
+
     match state.check_generation(&logged) {
         Ok(GenerationCheck::Same) => Ok(None),
         Ok(GenerationCheck::Unlogged { generation: last }) => {
@@ -341,7 +355,7 @@ fn refuse_destroyed(
     })
 }
 
-/// SHA-256 of this program, beside that of its configuration file.
+/// Hashes this program, and pairs the result with the hash of its configuration file.
 pub(crate) fn digests(config: [u8; 32]) -> Result<Digests, StartError> {
     let path = PathBuf::from("/proc/self/exe");
     let binary = sha256_of(&path).map_err(|source| StartError::Read { path, source })?;
@@ -478,6 +492,7 @@ impl From<StartError> for Error {
             ),
             StartError::Read { .. } => (Exit::Failed, None),
         };
+
         Self::new(exit, error).with_remedy(remedy)
     }
 }

@@ -38,10 +38,10 @@ struct Board {
     session: Option<Session>,
 }
 
-/// The source of status reports.
+/// Tracks the authority's status, and builds reports of it.
 pub(crate) struct StatusSource {
     sealed_state: Mutex<Arc<SealedState>>,
-    /// One for each socket. The first is that of the active HSM.
+    /// One probe for each socket. The first probes the active HSM.
     probes: Vec<Probe>,
     /// The restore that awaits its first unlock.
     restore: Mutex<Option<PendingRestore>>,
@@ -56,7 +56,7 @@ pub(crate) struct StatusSource {
     keys: Mutex<KeyBook>,
     hsm_checkpoint: Mutex<HsmCheckpoint>,
     state_displaced: AtomicBool,
-    /// Unix seconds.
+    /// When the last backup was created, in Unix seconds.
     last_backup: Mutex<Option<u64>>,
     fingerprint: Mutex<Option<base::Hash>>,
     /// How far a clock of this D-TA is ahead of the customers' clocks, and when a proxy reported it.
@@ -112,6 +112,7 @@ impl StatusSource {
             state,
             session: None,
         });
+
         Self {
             sealed_state: Mutex::new(sealed_state),
             probes: Vec::from_iter(hsm_sockets.iter().map(|socket| Probe::new(socket, owner))),
@@ -227,7 +228,7 @@ impl StatusSource {
         *lock(&self.last_backup) = time;
     }
 
-    /// Records the state's fingerprint. A state that cannot be read has none, so that no backup passes for current.
+    /// Records the state digest. A state that cannot be read has none, so that no backup passes for current.
     pub(crate) fn note_state(&self, state: &StateDir) {
         let fingerprint = state.fingerprint().ok();
         *lock(&self.fingerprint) = fingerprint;
@@ -247,6 +248,7 @@ impl StatusSource {
         let [own, proxy] = [unix_seconds().cast_signed(), report.proxy]
             .map(|now| now.saturating_sub(report.customers));
         let worst = std::cmp::max_by_key(own, proxy, |ahead| ahead.unsigned_abs());
+
         if self
             .clock_difference()
             .is_none_or(|known| known.unsigned_abs() <= worst.unsigned_abs())
@@ -280,9 +282,11 @@ impl StatusSource {
         let blocked = self.hindrance().filter(|one| *one != Hindrance::Sealed);
         let chain = self.manifests();
         let unlock = &chain.current().unlock;
+
         let Board { state, session } = lock(&self.board).clone();
         let session = session.map(Session::report);
         let drilling = lock(&self.drilling).clone().map(Session::report);
+
         let is_unlocked = state == AuthorityState::Unlocked;
         let rescue = not_ready
             .as_ref()

@@ -43,7 +43,7 @@ impl fmt::Display for Failure {
 #[error("{} already exists, and a ceremony never overwrites anything", .0.display())]
 pub(crate) struct InTheWay(pub(crate) PathBuf);
 
-/// Everything created so far, oldest first.
+/// Everything that a ceremony has created so far, oldest first, to be removed if it fails.
 #[derive(Debug, Default)]
 pub(crate) struct Leftovers {
     made: Vec<Made>,
@@ -112,6 +112,7 @@ impl Leftovers {
                 }),
             })?;
         }
+
         self.made
             .retain(|made| !matches!(made, Made::File(path) if paths.contains(path)));
         Ok(())
@@ -157,6 +158,7 @@ impl Leftovers {
             Some(token) => format!("token {token}"),
             None => "the token".to_owned(),
         };
+
         let (mut aftermath, mut leaves_files) = (Vec::new(), false);
         for made in self.made.iter().rev() {
             let line = match made.remove(hsm) {
@@ -168,6 +170,7 @@ impl Leftovers {
             };
             aftermath.push(line);
         }
+
         Failure {
             error,
             aftermath,

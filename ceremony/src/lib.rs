@@ -1,10 +1,10 @@
-//! The tool for people: how a D-TA is founded, unlocked, changed and recovered.
+//! The key ceremonies: the commands with which holders and operators initialise, unlock, change and recover a D-TA.
 //!
 //! Each ceremony is one folder, with its flags (`command`), procedure, steps, printed script and verifier.
 //!
 //! | module | what |
 //! |---|---|
-//! | [`found`] | founds a D-TA |
+//! | [`found`] | initialises a D-TA |
 //! | [`unlock`] | holders give their shares to a sealed authority |
 //! | [`change`] | new holders, or another HSM, for a running D-TA |
 //! | [`join`] | a D-TA joins a customer's split, and its holders agree |
@@ -25,8 +25,11 @@
 //! | [`script`], [`verify`] | the parts of every script, and the checks of every verifier |
 //! | [`failure`] | what a stopped ceremony leaves behind |
 //!
-//! The documents that the authority reads too are in the crate `operator-protocol`. This crate refuses to overwrite anything, to
-//! trust a share that was not read back, or to answer a session that the holder's own share does not vouch for.
+//! This crate may use `hsm` and the libraries in `crates/`, but not the authority, the proxy or the login service. The
+//! documents that the authority reads too are in the crate `operator-protocol`.
+//!
+//! A ceremony refuses to overwrite anything, to trust a share that was not read back, or to answer a session that
+//! cannot be verified against the holder's own share.
 #![forbid(unsafe_code)]
 
 // Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.
@@ -56,7 +59,7 @@ mod testing;
 pub mod unlock;
 pub mod verify;
 
-/// How transcripts name this program. Those that the authority writes have its own version.
+/// The name of this program in transcripts. A transcript that the authority writes has the authority's version.
 const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 
 #[cfg(test)]

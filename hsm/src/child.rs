@@ -63,7 +63,7 @@ impl HsmChild {
         )
     }
 
-    /// As [`HsmChild::spawn_with`], but creates the socket's directory inside `place`, if that can hold it.
+    /// As [`HsmChild::spawn_with`], but creates the socket's directory inside `parent`, if that can hold it.
     pub fn spawn_in(
         place: &Path,
         exe: &Path,
@@ -76,9 +76,11 @@ impl HsmChild {
         if last_try == LastTry::Spend {
             command.arg("--spend-last-try");
         }
+
         // Only the parent should get Ctrl-C and terminal hang-ups. It still needs the HSM to undo its work.
         command.process_group(0);
         command.envs(environment.iter().map(|(name, value)| (name, value)));
+
         let (process, client) = start(command, &socket)?;
         Ok(Self {
             process,
@@ -179,7 +181,7 @@ fn as_user(exe: &Path, uid: u32, gid: u32) -> Command {
     command
 }
 
-/// Returns `place`, or `/tmp` if `place` is missing, too long for a socket, or closed to the process's user. With
+/// Returns `parent`, or `/tmp` if `parent` is missing, too long for a socket, or closed to the process's user. With
 /// `libpam-tmpdir`, only root can enter root's `TMPDIR`.
 fn usable_place(place: &Path, is_for_another_user: bool) -> PathBuf {
     let is_open = |path: &Path| path.metadata().is_ok_and(|found| found.mode() & 0o001 != 0);
@@ -187,6 +189,7 @@ fn usable_place(place: &Path, is_for_another_user: bool) -> PathBuf {
         real.as_os_str().len() <= LONGEST_PLACE
             && (!is_for_another_user || real.ancestors().all(is_open))
     };
+
     place
         .canonicalize()
         .ok()
@@ -211,12 +214,14 @@ pub(crate) fn start(mut command: Command, socket: &Path) -> Result<(Child, HsmCl
         program: program.clone(),
         problem,
     };
+
     command.env(LIFETIME_VARIABLE, "stdin");
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
     let mut process = command.spawn().map_err(|e| cannot(e.to_string()))?;
+
     let deadline = Instant::now() + READY_WITHIN;
     let problem = loop {
         match HsmClient::connect(socket) {
@@ -227,6 +232,7 @@ pub(crate) fn start(mut command: Command, socket: &Path) -> Result<(Child, HsmCl
             Err(HsmError::NotRunning { .. } | HsmError::ConnectionLost { .. }) => {}
             Err(refused) => break refused.to_string(),
         }
+
         match process.try_wait() {
             Ok(Some(status)) => break format!("{status}: {}", errors_of(&mut process)),
             Ok(None) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(10)),
@@ -234,6 +240,7 @@ pub(crate) fn start(mut command: Command, socket: &Path) -> Result<(Child, HsmCl
             Err(e) => break e.to_string(),
         }
     };
+
     stop(&mut process);
     Err(cannot(problem))
 }
@@ -248,6 +255,7 @@ pub(crate) fn stop(process: &mut Child) {
             Ok(Some(_)) | Err(_) => return,
         }
     }
+
     // Best effort: the process may have exited already.
     let _ = process.kill();
     let _ = process.wait();

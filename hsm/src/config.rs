@@ -60,6 +60,7 @@ impl Config {
             path: path.to_path_buf(),
             problem,
         };
+
         let text = base::text::read(path).map_err(|e| refuse(e.to_string()))?;
         let directory = absolute_parent(path).map_err(|e| refuse(e.to_string()))?;
         base::text::parse(&text, |text| Self::parse(text, &directory))
@@ -69,6 +70,7 @@ impl Config {
     /// Parses a configuration, resolving relative paths against `directory`.
     fn parse(text: &str, directory: &Path) -> Result<Self, Problem> {
         let raw: Raw = base::config::parse(text)?;
+
         // Tools truncate a label at 32 bytes, even in the middle of a character.
         let label = raw.token_label.trim_end();
         let fits = label.char_indices().all(|(at, _)| at < LABEL_BYTES);
@@ -93,6 +95,7 @@ impl Config {
         } else {
             directory.join(raw.module)
         };
+
         Ok(Self {
             module,
             token_label,
@@ -120,6 +123,7 @@ impl Config {
     pub fn to_private_toml(&self, socket: &Path) -> String {
         let mut table = toml::Table::new();
         let mut set = |key: &str, value: String| table.insert(key.to_owned(), value.into());
+
         set("module", self.module.display().to_string());
         set("token_label", self.token_label.clone());
         if let Some(serial) = &self.token_serial {
@@ -130,6 +134,7 @@ impl Config {
         }
         set("pin_file", self.pin_file.to_string());
         set("socket", socket.display().to_string());
+
         table.to_string()
     }
 

@@ -151,6 +151,7 @@ impl SoftHsm {
             .map_err(|e| io_error(&std::env::temp_dir(), &e))?;
         let label = format!("test-{}", &random_hex()?[..12]);
         make_token(directory.path(), &label)?;
+
         Ok(Self {
             server: None,
             label,
@@ -302,6 +303,7 @@ pub fn serve_if_asked() {
     let Some(config) = std::env::var_os(CONFIG_VARIABLE) else {
         return;
     };
+
     let code = match crate::server::run_process(Path::new(&config), LastTry::Spare) {
         Ok(()) => 0,
         Err(e) => {
@@ -332,20 +334,24 @@ fn make_token(directory: &Path, label: &str) -> Result<(), HsmError> {
     let module = softhsm_module()?;
     let path = |name: &str| directory.join(name);
     fs::create_dir(path("tokens")).map_err(|e| io_error(&path("tokens"), &e))?;
+
     let pin = random_hex()?;
     let so_pin = random_hex()?;
     write_private(&path("pin"), &pin)?;
     write_private(&path("so-pin"), &so_pin)?;
+
     let tokens = path("tokens");
     let conf = format!(
         "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\nslots.removable = false\n",
         tokens.display()
     );
     write_private(&path("softhsm2.conf"), &conf)?;
+
     let config = format!(
         "module = {module:?}\ntoken_label = {label:?}\npin_file = \"pin\"\nsocket = \"hsm.sock\"\n"
     );
     write_private(&path("hsm.toml"), &config)?;
+
     initialise(&path("softhsm2.conf"), label, (&pin, &so_pin))
 }
 
@@ -357,6 +363,7 @@ fn initialise(conf: &Path, label: &str, (pin, so_pin): (&str, &str)) -> Result<(
         program: program.clone(),
         problem,
     };
+
     let output = Command::new(&program)
         .args([
             "--init-token",
@@ -371,6 +378,7 @@ fn initialise(conf: &Path, label: &str, (pin, so_pin): (&str, &str)) -> Result<(
         .env("SOFTHSM2_CONF", conf)
         .output()
         .map_err(|e| cannot(e.to_string()))?;
+
     if output.status.success() {
         return Ok(());
     }

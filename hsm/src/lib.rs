@@ -13,7 +13,8 @@
 //! | the binary | [`run_process`] for `dta hsm --config FILE` |
 //! | tests, the demo, rehearsals | [`harness`] (cargo feature `harness`): private SoftHSM2 tokens |
 //!
-//! The crate `hsm-client` has the client's side, which this crate exports again.
+//! The crate `hsm-client` has the client's side, which this crate exports again. Of this workspace, this crate may use
+//! only that one and `base`.
 //!
 //! This crate never overwrites a key, uses a key that could leave the token, chooses between two objects with the same
 //! label, or retries a refused PIN. It distinguishes a damaged ciphertext from an HSM failure.

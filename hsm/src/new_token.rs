@@ -24,16 +24,19 @@ pub fn make_software_token(exe: &Path, config: &Path, so_pin: &Pin) -> Result<()
         program: exe.to_owned(),
         problem,
     };
+
     let (mut command, _directory) = like_the_service(&std::env::temp_dir(), exe, config)?;
     command
         .env(ROLE_VARIABLE, ROLE)
         .stdin(Stdio::piped())
         .stderr(Stdio::piped());
     let mut process = command.spawn().map_err(|e| cannot(e.to_string()))?;
+
     if let Some(mut input) = process.stdin.take() {
         // If the process has exited, the code below reports why.
         let _ = input.write_all(so_pin.as_bytes());
     }
+
     let said = errors_of(&mut process);
     match process.wait() {
         Ok(status) if status.success() => Ok(()),
@@ -53,11 +56,13 @@ fn initialise(config: &Config, pin: &Pin) -> Result<(), Box<dyn std::error::Erro
     let mut text = Zeroizing::new(String::with_capacity(512));
     std::io::stdin().take(256).read_to_string(&mut text)?;
     let so_pin = Pin::from(text).to_auth();
+
     let module = Pkcs11::new(&config.module)?;
     module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))?;
     if module.get_library_info()?.manufacturer_id() != "SoftHSM" {
         return Err("it is not SoftHSM2".into());
     }
+
     // SoftHSM2 lists its one free slot last.
     for slot in module.get_slots_with_token()? {
         let token = module.get_token_info(slot)?;
@@ -66,6 +71,7 @@ fn initialise(config: &Config, pin: &Pin) -> Result<(), Box<dyn std::error::Erro
         } else if token.label() != config.token_label {
             continue;
         }
+
         if !(token.token_initialized() && token.user_pin_initialized()) {
             let session = module.open_rw_session(slot)?;
             session.login(UserType::So, Some(&so_pin))?;

@@ -62,6 +62,7 @@ impl PinSource {
                 if name.contains('/') {
                     return Err(refuse("must name a credential without any directory"));
                 }
+
                 let directory = std::env::var_os(CREDENTIALS).ok_or_else(|| {
                     refuse("cannot be read: systemd passed no credentials to this process")
                 })?;
@@ -134,12 +135,14 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
         problem,
     };
     let failed = |e: std::io::Error| refuse(format!("cannot be read: {e}"));
+
     let mut file = File::open(path).map_err(failed)?;
     // Check the open file, so that nobody can swap it between the check and the read.
     let facts = file.metadata().map_err(failed)?;
     if !facts.is_file() {
         return Err(refuse("is not a regular file".to_owned()));
     }
+
     let own = rustix::process::geteuid().as_raw();
     if facts.uid() != own && facts.uid() != 0 {
         return Err(refuse(format!(
@@ -147,6 +150,7 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
             facts.uid()
         )));
     }
+
     let forbidden = match readers {
         Readers::OwnerOnly => 0o077,
         Readers::Service => 0o037,
@@ -160,17 +164,20 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
     if let Err(error) = base::files::check_secret(path) {
         tracing::warn!(remedy = error.remedy(), "{error}");
     }
+
     if facts.len() > MAX_PIN_BYTES {
         return Err(refuse(format!(
             "is {} bytes long; a PIN may have at most {MAX_PIN_BYTES}",
             facts.len()
         )));
     }
+
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_PIN_BYTES as usize + 1));
     (&mut file)
         .take(MAX_PIN_BYTES)
         .read_to_end(&mut bytes)
         .map_err(failed)?;
+
     let text = std::str::from_utf8(&bytes).map_err(|_| refuse("is not UTF-8".to_owned()))?;
     let text = text.trim_end_matches(['\r', '\n']);
     if text.is_empty() {
@@ -181,11 +188,12 @@ fn read_pin(path: &Path, readers: Readers) -> Result<Pin, HsmError> {
             "contains {stray}, so the PIN was not tried"
         )));
     }
+
     Ok(Pin(Zeroizing::new(text.to_owned())))
 }
 
 /// Finds characters that an editor may have added. We clean up other texts, but never a PIN, because a wrong guess
-/// costs one of the token's few tries.
+/// costs one of the token's few attempts.
 fn stray_part(pin: &str) -> Option<&'static str> {
     if pin.starts_with('\u{feff}') {
         Some("a byte-order mark")

@@ -40,7 +40,8 @@ const LOOK_AGAIN: Timespec = Timespec {
 };
 
 const FIRST_LOGIN_WITHIN: Duration = Duration::from_secs(1);
-/// Some libraries recover only in a new process, and only exiting ends a hung call.
+/// How long the token may be unavailable before the process exits. Some libraries recover only in a new process, and
+/// only exiting ends a hung call.
 const START_ANEW_AFTER: Duration = Duration::from_secs(300);
 /// How long requests in progress may take to finish at shutdown.
 const DRAIN_WITHIN: Duration = Duration::from_secs(10);
@@ -58,6 +59,7 @@ pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError
     };
     forbid_core_dumps()?;
     let mut shutdown = Shutdown::on_signals()?;
+
     if std::env::var_os(ROLE_VARIABLE).is_some_and(|role| role == ROLE) {
         // Signals are caught and ignored, so that they cannot interrupt a PIN change. The process ends with its parent.
         return officer::serve(&config);
@@ -65,6 +67,7 @@ pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError
     if std::env::var_os(ROLE_VARIABLE).is_some_and(|role| role == new_token::ROLE) {
         return new_token::serve(&config);
     }
+
     if std::env::var_os(LIFETIME_VARIABLE).is_some_and(|value| value == "stdin") {
         shutdown.also_when_stdin_closes()?;
     }
@@ -78,10 +81,12 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
     let first_login = log_in_beside(token.clone())?;
     // Returns when the thread ends, or after the timeout: a hung login must not stop the process from becoming ready.
     let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
+
     let connections = Arc::new(Connections::new(token.clone(), config));
     let mut outcome = Ok(());
     tracing::info!(socket = %config.socket.display(), "dta hsm is ready");
     supervisor::tell("READY=1");
+
     while shutdown.wait_for(listener.as_fd()) {
         if supervisor::is_there() && token.away_for(Instant::now()) >= START_ANEW_AFTER {
             tracing::error!(
@@ -90,18 +95,21 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
             outcome = Err(HsmError::timeout("looking for its token", START_ANEW_AFTER));
             break;
         }
+
         accept(&listener, &connections);
         if let Err(error) = listener::renew(&mut listener) {
             tracing::error!(%error, "the socket was removed and cannot be recreated");
         }
     }
+
     supervisor::tell("STOPPING=1");
     tracing::info!("dta hsm is stopping");
     drop(listener);
     if !connections.drain(DRAIN_WITHIN) {
         tracing::warn!("requests were still in progress when dta hsm stopped");
     }
-    // A login that is cut off may count as a wrong try.
+
+    // A login that is cut off may count as a wrong attempt.
     let _ = first_login.recv_timeout(FIRST_LOGIN_WITHIN);
     // Somebody asked for this stop, so the next start may offer the PIN.
     if outcome.is_ok() {
@@ -119,6 +127,7 @@ fn log_in_beside(token: Token<'static>) -> Result<mpsc::Receiver<()>, HsmError> 
         }
         drop((token, running));
     };
+
     let spawned = std::thread::Builder::new()
         .name("first login".to_owned())
         .spawn(log_in);
@@ -132,6 +141,7 @@ fn log_in_beside(token: Token<'static>) -> Result<mpsc::Receiver<()>, HsmError> 
 /// same user.
 fn forbid_core_dumps() -> Result<(), HsmError> {
     use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+
     let nothing = Rlimit {
         current: Some(0),
         maximum: Some(0),
@@ -215,6 +225,7 @@ impl Shutdown {
             .map(|fd| PollFd::new(fd, PollFlags::IN))
             .collect();
         all.push(PollFd::from_borrowed_fd(listener, PollFlags::IN));
+
         loop {
             match rustix::event::poll(&mut all, Some(&LOOK_AGAIN)) {
                 Ok(_) => {

@@ -64,6 +64,7 @@ impl CurrentHsm {
             .filter(|service| service.instance.kind().is_none());
         let mut taken =
             Vec::from_iter(manifest.hsm_keys.iter().filter_map(|key| answered_on(key)?));
+
         let mut all = Vec::new();
         for key in &manifest.hsm_keys {
             let service = answered_on(key).unwrap_or_else(|| {
@@ -86,7 +87,7 @@ impl CurrentHsm {
         all
     }
 
-    /// Whether its maker offers any backup of the keys that a D-TA generates.
+    /// Whether the HSM's vendor offers any backup of the keys that a D-TA generates.
     pub(crate) fn can_be_backed_up(&self) -> bool {
         let has_no_backups = |service: &HsmService| {
             let module = service.config.module.to_string_lossy();
@@ -117,7 +118,8 @@ impl HsmService {
         services.find(|service| service.listens_on(&socket))
     }
 
-    /// Every instance's `hsm.toml`, and any other such file in the directory of `site`. Those of `site` come first.
+    /// Every instance's `hsm.toml`, and any other such file in the given instance's directory. That instance's files
+    /// come first.
     fn on_this_machine(site: &Site) -> Vec<Self> {
         let own = entries(&site.directory()).into_iter();
         let own = own.filter(|file| file.extension().is_some_and(|ending| ending == "toml"));

@@ -1,6 +1,8 @@
-//! The life of a D-TA or a login on its machine: set-up, doctor, certificates, the backup folder, and the restore.
+//! Manages a D-TA or a login service on its machine: set-up, the doctor, certificates, backups and restores.
 //!
-//! The crate `cli-support` knows where everything lies, and `steps` runs other commands of the program for the guided ones.
+//! This crate is part of the command line, and no server links it. It may use the servers' crates, to read and check
+//! their configuration, as well as the ceremonies and the client (see `docs/design/architecture.md`). The guided
+//! commands run other commands of the program as their steps.
 #![forbid(unsafe_code)]
 
 // Replaces `println!` and its relatives with macros that do not panic on a closed terminal or pipe.

@@ -66,9 +66,11 @@ pub fn accept_log(args: &CustomerLogArgs) -> Result {
     let mut config = Config::load(path).map_err(failure::config)?;
     login_server::web::use_proxy_beside(path);
     config.seen_dir = args.seen_dir.clone().unwrap_or(config.seen_dir);
+
     // Root may do this for a service.
     let _owner = GiveBack::part(&config.seen_dir, &config.seen_dir);
     let client = Client::new(config).map_err(failure::client)?;
+
     let mut accepted = Vec::new();
     for review in args.decision.reviews(&client)? {
         if args.decision.take(&review)?.is_some() {
@@ -86,6 +88,7 @@ pub fn accept_log(args: &CustomerLogArgs) -> Result {
             accepted.push(review);
         }
     }
+
     report(&accepted)
 }
 
@@ -97,20 +100,23 @@ pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
     let reviews = site.as_user(VERIFIER, || {
         args.decision.reviews(&client_of(&config, Some(seen))?)
     })?;
+
     let mut accepted = Vec::new();
     for review in reviews {
         let detail = args.decision.take(&review)?;
         let log = detail.as_ref().map(|_| review.acceptance.clone());
         if let Some(log) = &log {
-            // Set-up, splits and `dta request` keep their own memory, beside customer.toml.
+            // Set-up, splits and `dta request` keep their own checkpoints, beside customer.toml.
             client_of(&config, None)?
                 .accept_log(log)
                 .map_err(failure::client)?;
             accepted.push(review.clone());
         }
+
         let (dta, detail) = (review.dta, detail.unwrap_or_default());
         verifier::ask::<Status>(&config, &Order::AcceptLog { dta, log, detail })?;
     }
+
     report(&accepted)
 }
 
@@ -140,6 +146,7 @@ fn report(accepted: &[LogReview]) -> Result {
     if is_json() {
         return print_json(&serde_json::json!({ "accepted": accepted }));
     }
+
     for review in accepted {
         console::say(&format!("The new log of {} is accepted.", review.dta));
     }
@@ -150,12 +157,14 @@ fn report(accepted: &[LogReview]) -> Result {
 }
 
 impl Decision {
-    /// Those of the D-TAs that answer. One that does not is an error, unless another has something to accept.
+    /// Reviews the log of each D-TA that answers. One that does not is an error, unless another has something to
+    /// accept.
     fn reviews(&self, client: &Client) -> Result<Vec<LogReview>> {
         let names = match &self.dta {
             Some(name) => vec![name.as_str()],
             None => client.names().collect(),
         };
+
         let (mut reviews, mut failures) = (Vec::new(), Vec::new());
         for name in names {
             match wait(client.review_log(name))? {
@@ -163,6 +172,7 @@ impl Decision {
                 Err(error) => failures.push(failure::client(error)),
             }
         }
+
         if !failures.is_empty()
             && !reviews
                 .iter()
@@ -170,6 +180,7 @@ impl Decision {
         {
             return Err(failures.swap_remove(0));
         }
+
         for error in failures {
             console::print_complaint("note: ", &causes(&error));
         }
@@ -206,6 +217,7 @@ impl Decision {
                 )));
             }
         };
+
         let gone = match review.seen {
             Some(seen) => format!(
                 "Up to {} gone.",
@@ -218,6 +230,7 @@ impl Decision {
             None => "All entries that you had seen are gone.".to_owned(),
         };
         let shown = format!("{says} Its new log has {}. {gone}", counted(size, "entry"));
+
         console::before_a_question(!self.yes);
         print_wrapped("", &shown);
         print_wrapped(
@@ -225,6 +238,7 @@ impl Decision {
             "Whoever has taken over the D-TA could say the same, to hide what it has issued. Call its operators, and \
              have them confirm this.",
         );
+
         let otherwise = "the D-TA stays refused; tell its operators and auditors";
         confirm(self.yes, "Have they confirmed it?", otherwise)?;
         Ok(Some(shown))

@@ -76,6 +76,7 @@ pub fn ping(args: &PingArgs) -> Result {
         "console" => knock_at(role, login_console::Config::read(&path)?.listen)?,
         _ => knock_at(role, load::<proxy::Config>(&path)?.listen)?,
     }
+
     if is_json() {
         return print_json(&serde_json::json!({ "alive": true }));
     }
@@ -119,6 +120,7 @@ fn knock(role: &str, place: impl Display, stream: io::Result<impl Read + Write>)
         stream.write_all(b"ping\n")?;
         stream.read(&mut [0])
     });
+
     answer.map(drop).map_err(|error| {
         let remedy = match error.kind() {
             io::ErrorKind::PermissionDenied => format!("run this as root or as the {role}'s user"),

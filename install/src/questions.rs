@@ -174,6 +174,7 @@ impl DtaArgs {
             shown(&self.anchor_dir),
             ("authority", "anchor_dir"),
         )?;
+
         let has_own_token = site.etc("softhsm2.conf").exists();
         if self.softhsm && !has_own_token {
             return Err(conflict(
@@ -181,6 +182,7 @@ impl DtaArgs {
             )
             .remedy_is("leave the flag out"));
         }
+
         let token = [
             ("--module", "module", shown(&self.module)),
             ("--token-label", "token_label", self.token_label.clone()),
@@ -191,11 +193,13 @@ impl DtaArgs {
             }
             return expect_copy("--pin-file", self.pin_file.as_deref(), &site.etc("pin"));
         }
+
         let given = token.into_iter().filter(|(.., given)| given.is_some());
         site.change(
             "hsm",
             &Vec::from_iter(given.map(|(_, key, given)| (key, given))),
         )?;
+
         match &self.pin_file {
             Some(file) => site.put(
                 &site.etc("pin"),
@@ -214,6 +218,7 @@ impl DtaArgs {
             HOST,
             public_authority,
         )?;
+
         let module = match self.token_label.is_some() || self.pin_file.is_some() {
             true => Some(ask(
                 self.module.clone(),
@@ -228,6 +233,7 @@ impl DtaArgs {
                 HSM,
             )?,
         };
+
         let (module, token_label, pin) = match module {
             Some(module) => (
                 module,
@@ -236,6 +242,7 @@ impl DtaArgs {
             ),
             None => (softhsm_module()?, format!("dta-{}", site.name), None),
         };
+
         let certificate = listener.certificate(site, "dta-proxy")?;
         let listen = listener.listen(site, "proxy", public_authority.as_str())?;
         Ok(Answers {
@@ -249,9 +256,9 @@ impl DtaArgs {
     }
 }
 
-/// The text for a site's PIN file. A file's line end stays, so that a repeated set-up finds the same copy.
+/// The text for an instance's PIN file. A file's line end stays, so that a repeated set-up finds the same copy.
 ///
-/// Without a file, asks twice, because a wrong PIN costs one of the token's few tries.
+/// Without a file, asks twice, because a wrong PIN costs one of the token's few attempts.
 pub(crate) fn read_pin(file: Option<&Path>) -> Result<Pin> {
     let Some(file) = file else {
         return Ok(console::ask_token_pin("user PIN of the token: ", PIN)?.into());
@@ -274,7 +281,7 @@ impl CertificateArgs {
         self.self_signed || self.tls_cert.is_some() || self.tls_key.is_some()
     }
 
-    /// For `dta setup`, which has always accepted these flags for a portal without TLS.
+    /// Warns that the flags are ignored. `dta setup` has always accepted them for a portal without TLS.
     pub(crate) fn warn_of_any(&self) {
         let flags = [
             ("--self-signed", self.self_signed),
@@ -285,7 +292,7 @@ impl CertificateArgs {
         cli_support::ignored::warn_of_given(&flags, "for a portal that does not speak TLS");
     }
 
-    /// For a service that has no certificate of its own.
+    /// Refuses the flags, for a service that has no certificate of its own.
     pub(crate) fn expect_none(&self, role: &str) -> Result {
         match self.names_a_certificate() {
             true => Err(usage(format!(
@@ -296,7 +303,7 @@ impl CertificateArgs {
         }
     }
 
-    /// The flags, with answers in the place of those that are missing.
+    /// Returns the flags, after prompting for those that are missing.
     pub(crate) fn asked(&self) -> Result<Self> {
         let chain = match self.tls_key.is_some() || self.ca_file.is_some() {
             true => Some(ask(
@@ -312,6 +319,7 @@ impl CertificateArgs {
                 CERTIFICATE,
             )?,
         };
+
         let key = |_| {
             ask(
                 self.tls_key.clone(),
@@ -320,6 +328,7 @@ impl CertificateArgs {
                 existing,
             )
         };
+
         Ok(Self {
             self_signed: chain.is_none(),
             tls_key: chain.as_ref().map(key).transpose()?,
@@ -333,6 +342,7 @@ impl CertificateArgs {
         if !self.has_any() {
             return Ok(());
         }
+
         let chain = self.tls_cert.as_deref().unwrap_or(&listener.files[0]);
         let renewal = Renewal {
             source: match self.self_signed {
@@ -354,6 +364,7 @@ impl LoginArgs {
             self.database.as_ref(),
             ("verifier", "database.url"),
         )?;
+
         for (flag, given, key) in [
             (
                 "--database-password-file",
@@ -372,6 +383,7 @@ impl LoginArgs {
                 .unwrap_or(key.to_owned());
             expect_copy(flag, given.as_deref(), &site.etc(&copy))?;
         }
+
         let proxies = ("portal", "behind.proxies");
         site.expect_setting(
             "--behind-proxy",
@@ -394,6 +406,7 @@ impl ListenArgs {
         let Some((chain, key)) = asked.tls_cert.zip(asked.tls_key) else {
             return Ok(None);
         };
+
         let read = brought([&chain, &key], ["--tls-cert", "--tls-key"])?.chain;
         if let Some(file) = &asked.ca_file {
             expect_under_named_ca(&Certificate::of_server(read, None, &read_cas(file)?))
@@ -407,8 +420,8 @@ impl ListenArgs {
         ]))
     }
 
-    /// For a listener that is set up: applies the flags for its certificate, and refuses another address. A site that
-    /// `is_in_use` keeps its CA.
+    /// For a listener that is set up: applies the flags for its certificate, and refuses another address. An instance
+    /// that `is_in_use` keeps its CA.
     pub(crate) fn apply(&self, site: &Site, role: &str, is_in_use: bool) -> Result {
         site.expect_setting("--listen", self.listen, (role, "listen"))?;
         match Listener::of(&site.directory(), role) {
@@ -430,6 +443,7 @@ impl ListenArgs {
             }
             return Ok(());
         };
+
         chain.deliver(site)?;
         key.deliver(site)?;
         if let Some(file) = self
@@ -440,6 +454,7 @@ impl ListenArgs {
         {
             crate::certificate::record_ca(site, file)?;
         }
+
         // An earlier run may have copied other files.
         let renewal = Renewal {
             source: Source::Files(&chain.source, Some(&key.source)),
@@ -493,6 +508,7 @@ pub(crate) fn ask<T>(
     if let Some(given) = given {
         return Ok(given);
     }
+
     loop {
         match parse(&console::ask_path(prompt, needed)?) {
             Ok(answer) => return Ok(answer),

@@ -113,6 +113,7 @@ fn next_step(socket: &SocketArgs, is_stopped: bool) -> String {
     if is_stopped {
         return "start the authority, have the holders unlock it, and run `dta backup`.".to_owned();
     }
+
     // The other machine's reshare may have destroyed the seal key.
     match socket
         .status()

@@ -1,6 +1,7 @@
 //! The two texts by which a login becomes a customer of a D-TA: its request, and the operator's answer.
 //!
-//! Neither is signed, because the two sides have no key of each other yet. People compare each text's hash by voice.
+//! Neither is signed, because the two sides have no key of each other yet. People compare each text's fingerprint by
+//! voice.
 
 use std::path::Path;
 
@@ -80,12 +81,14 @@ impl Answer {
         sha256(&json::canonical(self))
     }
 
-    /// An answer speaks for one D-TA. It may add no other, change no setting of the login, and name no file there.
+    /// The answer's only `[[dta]]` table. An answer may add no other D-TA, change no setting of the login service, and
+    /// name no file there.
     pub(crate) fn table(&self) -> Result<toml::Table> {
         let only = |mut file: toml::Table| match (file.remove("dta")?, file.is_empty()) {
             (toml::Value::Array(all), true) if all.len() == 1 => all[0].as_table().cloned(),
             _ => None,
         };
+
         let table = self.pins.parse().ok().and_then(only);
         table
             .filter(|table| !table.contains_key("ca_file"))
@@ -116,7 +119,8 @@ impl Answer {
         Ok(table)
     }
 
-    /// Operators choose their D-TAs' names without asking each other.
+    /// The `[[dta]]` table with a name that is not `taken`. Operators choose their D-TAs' names without asking each
+    /// other.
     pub(crate) fn table_among(&self, taken: &[String]) -> Result<toml::Table> {
         let (mut table, own) = (self.table()?, self.dta()?.name);
         let numbered = (taken.len() + 1..).map(|number| format!("{own}-{number}"));
@@ -124,6 +128,7 @@ impl Answer {
             .into_iter()
             .chain(numbered)
             .find(|name| !taken.contains(name));
+
         table.insert("name".into(), free.unwrap_or_default().into());
         Ok(table)
     }
@@ -143,6 +148,7 @@ fn read<T: DeserializeOwned>(kind: Armoured, text: &[u8], other_kind: &'static s
         };
         refused(error).with_remedy(remedy)
     };
+
     serde_json::from_slice(&kind.read(text).map_err(explained)?).map_err(|error| {
         refused(error.to_string().escape_debug().to_string())
             .remedy_is("use the same release of dta on both sides")

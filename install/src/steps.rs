@@ -54,7 +54,7 @@ impl Dta {
         }
     }
 
-    /// Gives it the terminal.
+    /// Runs the command with access to the terminal.
     pub(crate) fn run(mut self) -> Result {
         if is_json() || console::is_output_unseen() {
             self.0.stdout(std::io::stderr());
@@ -64,18 +64,20 @@ impl Dta {
         self.output().map(drop)
     }
 
-    /// Returns what it writes to standard output.
+    /// Prints the command line, runs it, and returns its standard output.
     pub(crate) fn output(mut self) -> Result<Vec<u8>> {
         let words = self.0.get_args().map(|word| match word.to_string_lossy() {
             word if word.contains([' ', '\'']) => format!("\"{word}\""),
             word => word.into_owned(),
         });
         print_wrapped("$ dta ", &Vec::from_iter(words).join(" "));
+
         if !console::can_ask() {
             self.0.arg("--non-interactive");
         }
         let ran = self.0.stdin(Stdio::inherit()).stderr(Stdio::inherit());
         let ran = ran.output().map_err(failed)?;
+
         let exit = match ran.status.code() {
             Some(0) => return Ok(ran.stdout),
             Some(2) => Exit::Usage,
@@ -89,7 +91,7 @@ impl Dta {
         Err(stopped(exit))
     }
 
-    /// Shows nothing, and returns whether it has succeeded, with its standard output.
+    /// Runs the command without showing anything. Returns whether it has succeeded, and its standard output.
     pub(crate) fn quietly(mut self) -> Result<(bool, Vec<u8>)> {
         let ran = self.0.output().map_err(failed)?;
         Ok((ran.status.success(), ran.stdout))
@@ -105,7 +107,7 @@ pub(crate) fn heading(number: usize, of: usize, title: &str) {
     console::say(&format!("\n== {number} of {of}: {title}"));
 }
 
-/// Reads a text that came from the other side.
+/// Reads and parses an armoured request or answer.
 pub(crate) fn read<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
     let text = files::read(file, LONGEST_ARMOUR as u64)?;
     if text.is_empty() {
@@ -121,9 +123,9 @@ pub(crate) fn check(site: &Site, levels: &[Level]) -> Result {
     // The command's last screen lists what to keep.
     findings.retain(|finding| finding.topic != "kept");
 
-    // An outdated backup keeps no site from starting, and a later step may be the one that renews it. An alarm is
-    // answered by new keys, which come after the restore. So does the rest of an unfinished change of keys.
-    // Permits come by themselves once the D-TAs serve the login again.
+    // An outdated backup keeps no instance from starting, and a later step may be the one that renews it. An alarm is
+    // answered by new keys, which come after the restore. So does the rest of an unfinished change of keys. Permits
+    // come by themselves once the D-TAs serve the login service again.
     for finding in &mut findings {
         if finding.level == Level::Fail
             && ["backup", "copy", "permits", "logs", "keys"].contains(&finding.topic)
@@ -170,6 +172,7 @@ pub(crate) fn try_hsm(site: &Site) -> Result {
     if !site.has_systemd() {
         return Ok(());
     }
+
     let unit = site.unit("hsm");
     let tried = systemctl(&["start", &unit]).and_then(|()| check(site, &[Level::Fail]));
     stop(site, &[&unit]).and(tried)
@@ -180,10 +183,12 @@ pub(crate) fn put_aside(site: &Site, left: Vec<PathBuf>) -> Result<Option<PathBu
     if left.is_empty() {
         return Ok(None);
     }
+
     let mut names = (base::time::unix_seconds()..)
         .map(|time| PathBuf::from(format!("{}-stopped-{time}", site.name)));
     let aside = names.find(|it| !it.exists()).expect("some second is free");
     files::make_directories(&aside)?;
+
     // The state may be on another disk.
     succeed(
         Command::new("mv")
@@ -223,7 +228,7 @@ pub(crate) fn lets_nobody_in(site: &Site) -> Error {
     ))
 }
 
-/// Whether it does, within the time that a service may take.
+/// Polls a condition for as long as a service may take to start. Returns whether it has come true.
 pub(crate) fn comes_true(is_true: impl Fn() -> bool) -> bool {
     let began = Instant::now();
     while !is_true() {
@@ -284,6 +289,7 @@ pub(crate) fn start(
         if roles.contains(&"verifier") && login_status(site).is_some() && !lets_people_in(site) {
             return Err(lets_nobody_in(site));
         }
+
         console::say("systemd does not run these services here. Start them in this order:");
         for role in roles {
             let site = instance_of(role);
@@ -293,6 +299,7 @@ pub(crate) fn start(
         return Err(conflict("the services are not running yet")
             .remedy_is("start them, and run the same command again"));
     }
+
     if !comes_true(is_ready) {
         let remedy = format!(
             "run `dta doctor {}`, and then the same command again",

@@ -18,6 +18,7 @@ pub(crate) fn values(root: &Path, unit: &str, key: &str) -> Vec<String> {
         .split_once('@')
         .zip(unit.rsplit_once('.'))
         .map(|((name, _), (_, kind))| format!("{name}@.{kind}"));
+
     // Sorted by name. The unit itself has the empty name, so it comes first.
     let mut files = BTreeMap::new();
     for name in template.as_deref().into_iter().chain([unit]) {
@@ -39,6 +40,7 @@ pub(crate) fn values(root: &Path, unit: &str, key: &str) -> Vec<String> {
             );
         }
     }
+
     let mut values = Vec::new();
     for text in files
         .values()
@@ -64,6 +66,7 @@ pub(crate) fn limit(value: &str) -> Option<u64> {
     if hard == "infinity" {
         return Some(u64::MAX);
     }
+
     let number = hard.trim_end_matches(char::is_alphabetic);
     let power = ["", "K", "M", "G", "T"]
         .iter()

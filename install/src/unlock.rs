@@ -1,4 +1,4 @@
-//! The last step of a founding and of a restore: the holders unlock.
+//! The last step of an initialisation and of a restore: the holders unlock.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ use crate::steps::Dta;
 /// A holder's key file, with the file of its passphrase.
 pub(crate) type Scripted = (PathBuf, PathBuf);
 
-/// `order` says which passphrase belongs to which key.
+/// Pairs each key with its passphrase file. `remedy` tells the operator in which order to pass them.
 pub(crate) fn pair_up(keys: Vec<PathBuf>, files: &[PathBuf], order: &str) -> Result<Vec<Scripted>> {
     if keys.len() != files.len() {
         let (keys, files) = (keys.len(), files.len());
@@ -49,6 +49,7 @@ impl Unlock<'_> {
             if status.state == AuthorityState::Unlocked {
                 return Ok(());
             }
+
             // `dta restore` has asked whether this machine may take the HSM.
             let confirmed = if status.restored_from.is_some() {
                 " --confirmed"
@@ -57,6 +58,7 @@ impl Unlock<'_> {
             };
             let unlock = Dta::new(&format!("unlock --no-wait{confirmed}"))?
                 .with("--socket", [self.socket.path()?]);
+
             let at_hand =
                 |one: &Scripted| Some((one.clone(), self.awaited_share(&status, &one.0)?));
             match self.keys.iter().find_map(at_hand) {
@@ -79,12 +81,14 @@ impl Unlock<'_> {
         if self.new_log.is_none() {
             return Ok(None);
         }
+
         let key = ask(
             None,
             "\nKey file of the next holder: ",
             Needed::KEY_FILE,
             existing,
         )?;
+
         console::before_a_question(true);
         print_wrapped(
             "",
@@ -93,6 +97,7 @@ impl Unlock<'_> {
         );
         let otherwise = "run the same command again, with another holder";
         confirm(false, "Forget the old log?", otherwise)?;
+
         self.forget_log(&key).map(|()| Some(key))
     }
 
@@ -112,6 +117,7 @@ impl Unlock<'_> {
         let first = self.new_log.map(|authority| {
             format!("`dta holder forget-log --holder-key FILE --authority {authority}` and ")
         });
+
         Error::new(
             Exit::Sealed,
             format!("the D-TA is sealed: it has {have} of {m} shares"),

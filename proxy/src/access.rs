@@ -9,7 +9,7 @@ use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use server_support::routes::Call;
 
-/// How many requests a second are logged at level `info`. Refusals have a separate budget of the same size. The rest go
+/// How many requests a second are logged at level `info`. Refusals have a separate quota of the same size. The rest go
 /// to `debug`, so a flood cannot fill the disk.
 const LINES_A_SECOND: u32 = 10;
 
@@ -37,6 +37,7 @@ impl AccessLog {
         } else {
             &self.refusals
         };
+
         if budget.take(base::time::unix_seconds()) {
             tracing::info!(call, status, "answered");
         } else {

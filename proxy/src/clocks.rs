@@ -11,7 +11,7 @@ use base::sync::lock;
 
 /// How long a request contributes to the estimate.
 const REMEMBERED: Duration = Duration::from_secs(600);
-/// Enough for a majority.
+/// How many customers are sampled. That is enough to find a majority.
 const MOST_CUSTOMERS: usize = 1_000;
 
 /// Each customer's last `created`, and when it arrived.
@@ -31,12 +31,14 @@ impl Clocks {
     pub(crate) fn difference(&self, now: u64) -> Option<i64> {
         let mut seen = lock(&self.0);
         seen.retain(|_, (_, came)| came.elapsed() < REMEMBERED);
+
         let ahead = |(created, came): &(u64, Instant)| {
             now.cast_signed()
                 .saturating_sub_unsigned(created.saturating_add(came.elapsed().as_secs()))
         };
         let mut all: Vec<_> = seen.values().map(ahead).collect();
         drop(seen);
+
         all.sort_unstable();
         (all.len() >= 2).then(|| 0.clamp(all[(all.len() - 1) / 2], all[all.len() / 2]))
     }

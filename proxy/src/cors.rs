@@ -40,6 +40,7 @@ pub(crate) fn origin(
     let (origin, None) = (origins.next()?, origins.next()) else {
         return None;
     };
+
     call_for_pages(path)?;
     registered
         .contains(origin.to_str().ok()?)
@@ -58,6 +59,7 @@ pub(crate) fn preflight(
     let denied = |detail| Problem::new(ProblemType::NotPermitted, detail);
     let origin = origin(path, headers, registered)
         .ok_or_else(|| denied("no customer has registered this origin for this path"))?;
+
     let call = call_for_pages(path).expect("an origin is found for these paths only");
     let method = headers.get(ACCESS_CONTROL_REQUEST_METHOD);
     if method.is_none_or(|method| *method != *call.method().as_str()) {
@@ -69,6 +71,7 @@ pub(crate) fn preflight(
             "a page may send only the authorization, content-type and prefer headers",
         ));
     }
+
     let mut reply = Response::new(Full::default());
     *reply.status_mut() = StatusCode::NO_CONTENT;
     let methods = HeaderValue::from_str(call.method().as_str()).expect("a method is a token");
@@ -80,6 +83,7 @@ pub(crate) fn preflight(
     );
     fields.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(MAX_AGE));
     fields.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+
     allow(&mut reply, origin);
     Ok(reply)
 }

@@ -51,6 +51,7 @@ fn at(path: &str, fields: &HeaderMap) -> Option<Document> {
             body: Bytes::from_static(OPENAPI.as_bytes()),
         });
     }
+
     let kind = ProblemType::from_uri(path)?;
     let (media_type, page) = if accepts_html(fields) {
         ("text/html; charset=utf-8", problem_page::html(kind))
@@ -73,6 +74,7 @@ impl Document {
         } else {
             self.body
         };
+
         let mut reply = Response::new(Full::new(body));
         let mut set = |name: HeaderName, value: &'static str| {
             reply
@@ -85,12 +87,14 @@ impl Document {
         set(ACCESS_CONTROL_ALLOW_ORIGIN, "*");
         set(X_CONTENT_TYPE_OPTIONS, "nosniff");
         set(CONTENT_SECURITY_POLICY, "default-src 'none'");
+
         let tag = HeaderValue::from_str(&tag).expect("hexadecimal digits in quotes");
         reply.headers_mut().insert(ETAG, tag);
         if unchanged {
             *reply.status_mut() = StatusCode::NOT_MODIFIED;
             return reply;
         }
+
         let media_type = HeaderValue::from_static(self.media_type);
         reply.headers_mut().insert(CONTENT_TYPE, media_type);
         reply.headers_mut().insert(CONTENT_LENGTH, length.into());

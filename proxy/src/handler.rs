@@ -4,8 +4,8 @@
 //! the authority checks again. The signature is checked before the body is read, so a sender without a key cannot tie
 //! up resources with a slow body. Bodies are neither logged nor kept.
 //!
-//! Unauthenticated senders share one memory budget, by address. Customers share another, by customer. Memory is
-//! reserved before use, so overload leads to 503 instead of growth.
+//! Unauthenticated senders share one memory quota, by address. Customers share another, by customer. Memory is reserved
+//! before use, so overload leads to 503 instead of growth.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -107,7 +107,7 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
-    /// Splits `mib` between the budgets.
+    /// Splits `mib` between the quotas.
     pub(crate) fn of_mib(mib: u32) -> Self {
         let kib = mib.saturating_mul(1024);
         let fair = |places, turns| {
@@ -117,6 +117,7 @@ impl Memory {
                 turns,
             })
         };
+
         let strangers = kib / STRANGERS_PART;
         Self {
             strangers: fair(strangers, STRANGERS_FORWARDED),
@@ -133,6 +134,7 @@ impl Host for Proxy {
         let id = self.tallies.access.new_id();
         let span = request_span(&id);
         request.headers_mut().insert(REQUEST_ID, id.clone());
+
         let call = Call::find(request.method(), request.uri().path()).ok();
         let is_head = request.method() == Method::HEAD;
         let (head, body) = request.into_parts();
@@ -141,10 +143,13 @@ impl Host for Proxy {
             .route((head, &mut unread), call, visitor, &mut place)
             .instrument(span.clone())
             .await;
-        // Otherwise the connection would end, perhaps before the caller has read why it was refused.
+
+        // Read the rest of the body. Otherwise the connection would end, perhaps before the caller has read why it was
+        // refused.
         if let Some(body) = unread {
             let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard_body(body)).await;
         }
+
         span.in_scope(|| self.tallies.access.answered(call, reply.status()));
         reply.headers_mut().insert(REQUEST_ID, id);
         if reply.status() == StatusCode::UNAUTHORIZED {
@@ -153,6 +158,7 @@ impl Host for Proxy {
         if is_head {
             reply = without_body(reply).map(Either::Left);
         }
+
         reply.map(|body| Sent::new(body, Arc::clone(&visitor.activity), place))
     }
 }
@@ -174,18 +180,21 @@ impl Proxy {
                 .unwrap_or_else(|problem| self.refuse(None, &problem))
                 .map(Either::Left);
         }
+
         let arrived = Instant::now();
         *place = self
             .memory
             .strangers
             .enter(visitor.place.party().clone(), HEAD_KIB)
             .ok();
+
         let view = Arc::clone(&self.views.borrow());
         let (path, fields) = (head.uri.path(), &head.headers);
         let origin = match &*view {
             View::Unlocked(_, registry) => cors::origin(path, fields, registry.origins()),
             View::Sealed(_) | View::Unreachable => None,
         };
+
         let answered = if cors::is_preflight(&head.method, fields) {
             preflight(&view, path, fields).map(|reply| reply.map(Either::Left))
         } else {
@@ -193,6 +202,7 @@ impl Proxy {
         };
         let mut reply =
             answered.unwrap_or_else(|problem| self.refuse(call, &problem).map(Either::Left));
+
         if let Some(call) = call {
             self.tallies.meters.answered(call, arrived);
         }
@@ -202,7 +212,8 @@ impl Proxy {
         reply
     }
 
-    /// `place` starts in the strangers' budget, and moves to the customer's once the signature or ticket is verified.
+    /// Checks and forwards a call. `reservation` starts in the quota of unauthenticated senders, and moves to the
+    /// customer's once the signature or ticket is verified.
     async fn answer(
         &self,
         (head, unread): (Parts, &mut Option<Incoming>),
@@ -218,6 +229,7 @@ impl Proxy {
         let admitted = self
             .admit(call, &head, size, registry, (visitor, place))
             .await?;
+
         let body = unread.take().expect("nothing has read it yet");
         let body = tokio::time::timeout(self.body_time, read_body(body, call.body_limit()))
             .await
@@ -227,6 +239,7 @@ impl Proxy {
         if let Admitted::Signature(signed) = admitted {
             signed.check_body(&body)?;
         }
+
         let place = place.as_ref().ok_or_else(|| overloaded(NoPlace))?;
         let turn = tokio::time::timeout(TURN_TIMEOUT, place.turn());
         let _turn = turn.await.map_err(|_| overloaded(NoPlace))?;
@@ -242,7 +255,7 @@ impl Proxy {
         registry: &Registry,
         (visitor, place): (&Visitor, &mut Option<Place<Party>>),
     ) -> Result<Admitted, Problem> {
-        // Strangers who fill their budget must not keep a customer's signature from being checked.
+        // Unauthenticated senders who fill their quota must not keep a customer's signature from being checked.
         let mut spare = None;
         if place.is_none() {
             let own = visitor.activity.spare_place();
@@ -256,6 +269,7 @@ impl Proxy {
                 Some(_) => Err(overloaded(NoPlace)),
             };
         }
+
         let turn = visitor.place.turn().await;
         let verified = if ticket {
             self.verify_ticket(head, registry)
@@ -264,11 +278,12 @@ impl Proxy {
         };
         drop(turn);
 
-        // A refusal may quote the head, and only a place in the budget lasts until the reply is read.
+        // A refusal may quote the head, and only a reservation in the quota lasts until the reply is read.
         if spare.is_some() && verified.is_err() {
             return Err(overloaded(NoPlace));
         }
         let verified = verified?;
+
         let party = match &verified {
             Admitted::Signature(signed) => {
                 admit_from(registry, signed, visitor.from)?;
@@ -278,6 +293,7 @@ impl Proxy {
             Admitted::Ticket { keyid } => Party::Tickets(registry.owner(keyid)),
             Admitted::Stranger => return Ok(verified),
         };
+
         visitor.activity.prove();
         *place = None;
         let taken = self.memory.customers.enter(party, HEAD_KIB + body_kib);
@@ -285,7 +301,7 @@ impl Proxy {
         Ok(verified)
     }
 
-    /// The authority checks the ticket's customer against the page's origin.
+    /// Verifies a ticket. It is the authority that checks the ticket's customer against the page's origin.
     fn verify_ticket(&self, head: &Parts, registry: &Registry) -> Result<Admitted, Problem> {
         let ticket = verify_ticket(&request_parts(head), &self.expected(registry), |id, _| {
             registry.key(id).cloned()
@@ -305,6 +321,8 @@ impl Proxy {
             registry.key(id).cloned()
         });
         let verified = verify_head(&parts, content, &expected, key);
+
+        // A request that is refused only for its time still shows the customer's clock.
         let clock = match &verified {
             Ok(signed) => Some((signed.keyid(), signed.created())),
             Err(problem)
@@ -317,6 +335,7 @@ impl Proxy {
         if let Some((keyid, created)) = clock {
             self.tallies.clocks.note(registry.owner(&keyid), created);
         }
+
         Ok(Admitted::Signature(Box::new(verified?)))
     }
 
@@ -332,6 +351,7 @@ impl Proxy {
         self.tallies.refusals.count(problem.kind());
         self.tallies.meters.refused(call, problem);
         tracing::debug!(problem = problem.kind().name(), "refused");
+
         let mut reply = problem_reply(problem);
         if let Some(allow) = problem.extension("allow").and_then(|allow| allow.as_str())
             && let Ok(allow) = HeaderValue::from_str(allow)
@@ -415,10 +435,12 @@ fn forwarded(head: Parts, body: Bytes) -> Request<Bytes> {
         .map_or("/", |target| target.as_str());
     let mut request = Request::new(body);
     *request.uri_mut() = internal_uri(target);
+
     // Forward an unsigned HEAD as GET, so probes work with any authority version. A signature covers the method, so
     // signed requests keep theirs.
     let is_probe = head.method == Method::HEAD && !is_signed(&head);
     *request.method_mut() = if is_probe { Method::GET } else { head.method };
+
     *request.headers_mut() = head.headers;
     for name in HOP_BY_HOP {
         request.headers_mut().remove(name);

@@ -1,4 +1,4 @@
-//! The proxy's end of the [lane](server_support::lane). It routes each reply to the waiting request.
+//! The proxy's end of the [fast path](server_support::lane). It routes each reply to the waiting request.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -14,11 +14,11 @@ use server_support::routes::Call;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
-/// The lane closes when its last copy is dropped.
+/// A handle on the fast path. The connection closes when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Lane {
     requests: mpsc::Sender<Message>,
-    /// `None` once the lane has ended.
+    /// The requests that await their replies. `None` once the connection has ended.
     waiting: Arc<Mutex<Option<Waiting>>>,
 }
 
@@ -29,7 +29,7 @@ struct Waiting {
 }
 
 impl Lane {
-    /// Fails with an older authority, which has no lane.
+    /// Connects to the authority. Fails with an older one, which has no fast path.
     pub(crate) async fn open(socket: &Path) -> std::io::Result<Self> {
         let End {
             mut incoming,
@@ -41,6 +41,7 @@ impl Lane {
             requests,
             waiting: Arc::clone(&waiting),
         };
+
         tokio::spawn(async move {
             let deliver = async {
                 while let Some(reply) = incoming.next().await {
@@ -53,6 +54,7 @@ impl Lane {
                     }
                 }
             };
+
             let is_busy = || (lock(&waiting).as_ref()).is_some_and(|open| open.callers.len() > 1);
             // After a failed write, the last replies of a stopping authority may still be on their way.
             if let Either::Right((Err(_), deliver)) =
@@ -62,6 +64,7 @@ impl Lane {
             }
             *lock(&waiting) = None;
         });
+
         Ok(lane)
     }
 
@@ -71,10 +74,11 @@ impl Lane {
             && !self.requests.is_closed()
     }
 
-    /// `None` if the lane ends before the reply.
+    /// Sends a request and waits for its reply. `None` if the connection ends first.
     pub(crate) async fn send(&self, request: Request<Bytes>) -> Option<Response<Bytes>> {
         let (head, body) = request.into_parts();
         let start = Bytes::copy_from_slice(head.uri.path_and_query()?.as_str().as_bytes());
+
         let room = self.requests.reserve().await.ok()?;
         let (caller, answer) = oneshot::channel();
         let id = lock(&self.waiting).as_mut().map(|open| {
@@ -88,6 +92,7 @@ impl Lane {
             fields: head.headers,
             body,
         });
+
         let answer = answer.await.ok()?;
         let mut reply = Response::new(answer.body);
         *reply.status_mut() = StatusCode::from_bytes(&answer.start).ok()?;

@@ -1,8 +1,11 @@
 //! The process `dta proxy`: the public HTTPS side of a D-TA.
 //!
-//! It terminates TLS 1.3 and checks each request's shape, signature and time. It forwards valid requests whole to the
-//! authority, and returns the signed replies unchanged. Its only secret is its TLS key, and the authority checks its
-//! decisions again. It logs neither bodies nor shares.
+//! The proxy terminates TLS 1.3 and checks each request's shape, signature and time. It forwards valid requests whole
+//! to the authority, and returns the signed replies unchanged. Its only secret is its TLS key, and the authority checks
+//! its decisions again. It logs neither bodies nor shares.
+//!
+//! Of this workspace it may use only `base`, `listener`, `server-support` and `wire`, so it can reach neither the state
+//! directory nor the HSM.
 #![forbid(unsafe_code)]
 
 mod access;
@@ -59,6 +62,7 @@ pub fn run(file: PathBuf) -> Result {
     let inherited = Inherited::take();
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
+
     let (file, config) = ConfigFile::<Config>::open(file)?;
     let settings = Settings::new(file.path(), config)?;
     let reloader = Reloader {
@@ -67,6 +71,7 @@ pub fn run(file: PathBuf) -> Result {
         targets: watch::Sender::new(Arc::clone(&settings.target)),
         settings: watch::Sender::new(Arc::new(settings)),
     };
+
     let runtime = process::lean_runtime().map_err(|error| Error::new(Exit::Failed, error))?;
     runtime.block_on(serve(reloader, inherited))
 }
@@ -97,6 +102,7 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
         monitor_listen,
         ..
     } = settings.borrow().config;
+
     let monitor_listen = monitor_listen.map(Loopback::get);
     let for_monitor = inherited.at(monitor_listen);
     let listeners = inherited
@@ -112,6 +118,7 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
             tracing::warn!(%listen, "the socket unit's port differs from `listen`; using the unit's port");
         }
     }
+
     let mut views = upstream::connect(reloader.targets.subscribe());
     let tallies = Arc::<Tallies>::default();
     let metrics = Metrics {
@@ -120,6 +127,7 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
         tallies: Arc::clone(&tallies),
         file: Arc::clone(&reloader.file),
     };
+
     tokio::spawn(monitor::serve(
         for_monitor,
         monitor_listen,
@@ -128,11 +136,13 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
     tokio::spawn(reloader.run());
     tokio::spawn(report_refusals(Arc::clone(&tallies), views.clone()));
     tokio::spawn(report_clocks(Arc::clone(&tallies), views.clone()));
+
     // Callers wait in the backlog until the registry arrives or the authority proves unreachable.
     tokio::select! {
         _ = tokio::time::timeout(FIRST_VIEW, views.changed()) => process::notify_ready(),
         () = shutdown.requested() => {}
     }
+
     let current = || {
         let settings = settings.borrow();
         let proxy = Proxy {
@@ -145,6 +155,7 @@ async fn serve(reloader: Reloader, mut inherited: Inherited) -> Result {
         (settings.terms(), proxy)
     };
     listener::serve(listeners, shutdown, current).await;
+
     process::notify_stopping();
     let last = async {
         for report in tallies.refusals.take_all() {
@@ -206,6 +217,7 @@ async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>)
         let Some(ahead) = tallies.clocks.difference(now) else {
             continue;
         };
+
         // Two thresholds, so that a clock near the limit is not reported every second.
         if !is_off && ahead.unsigned_abs() > SKEW_SECONDS {
             is_off = true;
@@ -214,6 +226,7 @@ async fn report_clocks(tallies: Arc<Tallies>, views: watch::Receiver<Arc<View>>)
             is_off = false;
             tracing::info!("the clock agrees with the customers' clocks again");
         }
+
         let proxy = now.cast_signed();
         tell(
             &views,

@@ -58,6 +58,7 @@ async fn ask(view: &View) -> Option<Health> {
     if reply.status() == StatusCode::SERVICE_UNAVAILABLE {
         return serde_json::from_slice(&read_body(reply.into_body(), 1_024).await.ok()?).ok();
     }
+
     // The authority is issuing, or is an older release without this endpoint.
     Some(Health::unless(
         matches!(view, View::Sealed(_)).then(|| ProblemType::Sealed.name()),

@@ -275,6 +275,7 @@ const fn explanation(kind: ProblemType) -> Explanation {
             )],
         ),
     };
+
     Explanation {
         means,
         fixes,
@@ -291,10 +292,12 @@ pub(crate) fn text(kind: ProblemType) -> String {
         sentence(kind),
         about.means
     );
+
     page.push_str("\nWhat to do\n");
     for fix in about.fixes {
         let _ = writeln!(page, "- {fix}");
     }
+
     if !about.members.is_empty() {
         page.push_str("\nAdditional members\n");
         for (name, holds) in about.members {
@@ -315,10 +318,12 @@ pub(crate) fn html(kind: ProblemType) -> String {
         sentence = escape(&sentence(kind)),
         means = escape(about.means),
     );
+
     for fix in about.fixes {
         let _ = writeln!(page, "<li>{}</li>", escape(fix));
     }
     page.push_str("</ul>\n");
+
     if !about.members.is_empty() {
         page.push_str("<h2>Additional members</h2>\n<dl>\n");
         for (name, holds) in about.members {
@@ -350,11 +355,13 @@ fn markdown() -> String {
          | name | status | |\n\
          |---|---|---|\n",
     );
+
     for kind in ProblemType::ALL {
         let name = kind.name();
         let (status, title) = (kind.status(), kind.title());
         let _ = writeln!(guide, "| [`{name}`](#{name}) | {status} | {title} |");
     }
+
     for kind in ProblemType::ALL {
         let about = explanation(kind);
         let _ = writeln!(

@@ -37,6 +37,7 @@ impl Remote {
         let ca = required("authority_ca", &config.authority_ca)?;
         let chain = required("authority_cert", &config.authority_cert)?;
         let key = required("authority_key", &config.authority_key)?;
+
         let name = ServerName::try_from(address.host.clone());
         Ok(Self {
             name: name.map_err(|_| WayError::Name(address.host.clone()))?,
@@ -58,9 +59,11 @@ impl Remote {
         let stream = TcpStream::connect((host.as_str(), *port)).await;
         let stream = stream.map_err(RemoteError::Connect)?;
         let _ = stream.set_nodelay(true);
+
         let peer = |error: std::io::Error| RemoteError::Peer(PeerError::of(&error));
         let shaken = self.tls.get().connect(self.name.clone(), stream);
         let mut stream = BufReader::new(shaken.await.map_err(peer)?);
+
         // In TLS 1.3 the client finishes before the server has checked the client certificate. The server's first
         // message, settings or an alert, shows whether it was accepted.
         if stream.fill_buf().await.map_err(peer)?.is_empty() {

@@ -66,6 +66,7 @@ impl Body for Sent {
         if !self.rest.is_empty() {
             return Poll::Ready(Some(Ok(self.piece())));
         }
+
         match Pin::new(&mut self.body).poll_frame(context) {
             Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
                 Ok(data) => {
@@ -85,6 +86,7 @@ impl Body for Sent {
     fn size_hint(&self) -> SizeHint {
         let rest = self.rest.len() as u64;
         let body = self.body.size_hint();
+
         let mut hint = SizeHint::new();
         hint.set_lower(body.lower() + rest);
         if let Some(upper) = body.upper() {

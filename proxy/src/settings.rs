@@ -36,6 +36,7 @@ impl Settings {
             Callers::of("proxy", file, Some(config.public_authority.host())),
             server_support::tls::Oldest::Tls13,
         )?;
+
         Ok(Self {
             tls,
             target: Arc::new(target),
@@ -58,7 +59,7 @@ impl Settings {
         }
     }
 
-    /// An unchanged limit keeps its current count.
+    /// Takes over from the old settings. A limit that is unchanged keeps its current count.
     pub(crate) fn after(mut self, old: &Self) -> Self {
         let (new, before) = (&self.config, &old.config);
         if (new.max_connections, new.max_connections_per_address)

@@ -125,6 +125,7 @@ impl Link {
                 let reply = lane.send(request).await.ok_or(LinkError::LaneEnded)?;
                 return Ok(reply.map(whole));
             }
+
             let reply = self.streams.send_request(request.map(Full::new)).await?;
             let short = reply
                 .body()
@@ -134,10 +135,12 @@ impl Link {
             if !short {
                 return Ok(reply.map(Either::Right));
             }
+
             let (head, body) = reply.into_parts();
             let body = body.collect().await?.to_bytes();
             Ok::<_, LinkError>(Response::from_parts(head, whole(body)))
         };
+
         match tokio::time::timeout(REPLY_TIMEOUT, replied).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(error)) => {
@@ -149,11 +152,12 @@ impl Link {
     }
 }
 
-/// Without a lane, all requests use HTTP/2.
+/// Opens the fast path to a local authority. Without it, all requests use HTTP/2.
 async fn open_lane(way: &Way) -> Option<Lane> {
     let Way::Socket(path) = way else {
         return None;
     };
+
     let opened = tokio::time::timeout(KEEP_ALIVE, Lane::open(path)).await;
     let lane = opened.ok().and_then(Result::ok);
     tracing::debug!(open = lane.is_some(), "asked for a lane");
@@ -237,15 +241,18 @@ pub(crate) fn connect(mut targets: watch::Receiver<Arc<Target>>) -> watch::Recei
                 error = follow(&target, &views) => error,
                 true = moved => LinkError::Moved,
             };
+
             let was = views.send_replace(Arc::new(View::Unreachable));
             if !matches!(*was, View::Unreachable) {
                 (last_said, pause) = (String::new(), RETRY);
             }
+
             let said = causes(&error);
             if said != last_said {
                 tracing::warn!(authority = %target.way, "no authority: {said}");
                 last_said = said;
             }
+
             tokio::time::sleep(pause).await;
             pause = (2 * pause).min(target.way.patience());
         }
@@ -315,10 +322,12 @@ async fn read_on(
     if !reply.status().is_success() {
         return Err(LinkError::Refused(reply.status().as_u16()));
     }
+
     let link = Link {
         streams: sender,
         lane: open_lane(&target.way).await,
     };
+
     let mut body = reply.into_body();
     let mut buffer = BytesMut::new();
     while let Some(frame) = body.frame().await {
@@ -328,6 +337,7 @@ async fn read_on(
             if !part.ends_with(b"\n") {
                 break;
             }
+
             let line = std::mem::take(&mut buffer);
             let snapshot: Snapshot = serde_json::from_slice(&line)
                 .map_err(|error| LinkError::Unreadable(error.to_string()))?;
@@ -338,6 +348,7 @@ async fn read_on(
             // An operator may be waiting for this.
             tokio::spawn(link.clone().tell(SEEN_PATH, SeenReport { number }));
         }
+
         if buffer.len() > MAX_SNAPSHOT {
             return Err(LinkError::TooLong);
         }
@@ -371,9 +382,11 @@ fn read_snapshot(snapshot: Snapshot, link: Link, own: &str) -> Result<View, Link
             "`public_authority` differs from the authority's, so no signature will verify"
         );
     }
+
     let Some(rows) = snapshot.keys else {
         return Ok(View::Sealed(link));
     };
+
     let mut registry = Registry {
         authority_id: snapshot.authority_id,
         keys: HashMap::with_capacity(rows.len()),
@@ -381,6 +394,7 @@ fn read_snapshot(snapshot: Snapshot, link: Link, own: &str) -> Result<View, Link
         ranges: HashMap::new(),
         origins: HashSet::new(),
     };
+
     for row in rows {
         let key = VerifyingKey::from_pem(&row.pem)
             .map_err(|error| LinkError::Unreadable(error.to_string()))?;
@@ -394,6 +408,7 @@ fn read_snapshot(snapshot: Snapshot, link: Link, own: &str) -> Result<View, Link
         registry.origins.extend(origins);
         registry.keys.insert(key.keyid(), key);
     }
+
     Ok(View::Unlocked(link, Box::new(registry)))
 }
 

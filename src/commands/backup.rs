@@ -25,6 +25,7 @@ fn describe(backup: &Backup, path: &Path) -> Result {
     if is_json() {
         return print_json(&as_json(backup, &registry, path));
     }
+
     let manifest = backup.chain().current();
     let (id, set) = (backup.chain().authority_id(), &manifest.unlock);
     let head = format!("{}: backup of {}", path.display(), manifest.authority);
@@ -38,6 +39,7 @@ fn describe(backup: &Backup, path: &Path) -> Result {
         set.epoch(),
         set.threshold()
     );
+
     let customers = || registry.customers();
     let suspended = customers().filter(|one| one.status == CustomerStatus::Suspended);
     println!(
@@ -46,6 +48,7 @@ fn describe(backup: &Backup, path: &Path) -> Result {
         suspended.count(),
         registry.signing_keys().count()
     );
+
     let masters = || registry.master_keys();
     println!(
         "master keys  {} served, {} retired; generation {}",
@@ -55,6 +58,7 @@ fn describe(backup: &Backup, path: &Path) -> Result {
             .count(),
         backup.generation()
     );
+
     println!("size         {} bytes", backup.to_bytes().len());
     println!("sha256       {}", hex::encode(backup.sha256()));
     println!("Format, signatures and hash are valid. A drill proves that it opens.");
@@ -64,6 +68,7 @@ fn describe(backup: &Backup, path: &Path) -> Result {
 fn as_json(backup: &Backup, registry: &Registry, path: &Path) -> Value {
     let manifest = backup.chain().current();
     let (id, set) = (backup.chain().authority_id(), &manifest.unlock);
+
     let key = |key: &state::MasterKey| {
         json!({
             "key": key.version,
@@ -76,6 +81,7 @@ fn as_json(backup: &Backup, registry: &Registry, path: &Path) -> Value {
         let keys: Vec<_> = registry.master_keys_of(&customer.id).map(key).collect();
         json!({ "name": customer.id, "status": customer.status, "keys": keys })
     });
+
     json!({
         "file": path,
         "sha256": hex::encode(backup.sha256()),

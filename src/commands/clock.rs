@@ -23,6 +23,7 @@ pub(crate) fn run_clock(ClockCommand::Confirm { socket }: ClockCommand) -> Resul
     if is_json() {
         return print_json(&reply);
     }
+
     match reply.expected {
         Some(expected) => println!("confirmed: the time is {}, not {expected}", reply.now),
         None => println!("nothing to confirm: the authority's time is {}", reply.now),

@@ -37,6 +37,7 @@ pub(crate) fn demo(args: &DemoArgs) -> Result {
     // The shell inherits the script as a file in memory. As an argument, it would fill the screen of `ps`.
     let mut script = File::from(memfd_create("dta-demo", MemfdFlags::empty()).map_err(failed)?);
     script.write_all(SCRIPT.as_bytes()).map_err(failed)?;
+
     let mut bash = Command::new("bash");
     bash.arg0("dta-demo")
         .arg(format!("/dev/fd/{}", script.as_raw_fd()))
@@ -48,5 +49,6 @@ pub(crate) fn demo(args: &DemoArgs) -> Result {
     if let Ok(module) = hsm::harness::softhsm_module() {
         bash.env("DTA_DEMO_MODULE", module);
     }
+
     Err(failed(format!("cannot run bash: {}", bash.exec())).remedy_is("install bash"))
 }

@@ -1,4 +1,4 @@
-//! `dta status` and `dta backup`, which take a D-TA or a login. This file finds out which, and hands over.
+//! `dta status` and `dta backup`, which take a D-TA or a login service. This file finds out which, and dispatches.
 
 use std::path::PathBuf;
 
@@ -97,6 +97,7 @@ impl EitherArgs {
             let has_login = login.by_path().is_some() || has("verifier");
             self.config.is_some() || has_login && !has_dta
         };
+
         Ok(if is_login {
             Either::Login(login)
         } else {
@@ -104,7 +105,7 @@ impl EitherArgs {
         })
     }
 
-    /// The site, also if a path or a variable names it.
+    /// The instance's name and root, even if a path or a variable selects it.
     fn laid_out(&self) -> Result<SiteArgs> {
         let site = match self.find()? {
             Either::Dta(socket) if socket.by_path().is_some() => socket.laid_out()?,
@@ -113,6 +114,7 @@ impl EitherArgs {
             }
             _ => return Ok(self.dta.site.clone()),
         };
+
         let site = site.ok_or_else(|| {
             usage("this site is not in /etc/dta/NAME, so it has no backup folder")
                 .remedy_is("write its state to a file with --out")
@@ -137,6 +139,7 @@ pub(crate) fn backup(args: &BackupArgs) -> Result {
         which,
         ..
     } = args;
+
     match (&args.command, &args.out) {
         (None, None) => install::backup::folder(&which.laid_out()?, recovery_key.as_deref()),
         (None, Some(out)) => match which.find()? {

@@ -22,6 +22,7 @@ pub(crate) fn manual(args: &ManualArgs, mut command: clap::Command) -> Result {
             .map(|()| path)
             .map_err(failed)
     };
+
     clap_mangen::generate_to(command.clone(), directory("man/man1")?).map_err(failed)?;
     for (shell, place) in [
         (Shell::Bash, "bash-completion/completions"),

@@ -40,6 +40,7 @@ pub(crate) fn run_status(socket: &SocketArgs) -> Result {
     } else {
         print!("{}", describe(&report));
     }
+
     verdict(&report, &socket.site.again())
 }
 
@@ -74,6 +75,7 @@ fn describe(report: &StatusReport) -> String {
         AuthorityState::Sealed => format!("sealed, 0 of {}", set.m),
         AuthorityState::Unlocking => format!("sealed, {} of {}", report.accepted.len(), set.m),
     };
+
     let mut lines = vec![
         ("state", state),
         (
@@ -84,6 +86,7 @@ fn describe(report: &StatusReport) -> String {
             ),
         ),
     ];
+
     if !set.holders.is_empty() {
         let names = console::wrapped(&" ".repeat(10), &set.holders.join(", ")).join("\n");
         lines.push(("holders", names.trim_start().to_owned()));
@@ -101,17 +104,20 @@ fn describe(report: &StatusReport) -> String {
             .map(|share| format!("{} {}", share.index, share.holder));
         lines.push(("accepted", names.collect::<Vec<_>>().join(", ")));
     }
+
     if let Some(made) = report.restored_from.and_then(Timestamp::from_unix_seconds) {
         lines.push((
             "restored",
             format!("from the backup of {made}; an unlock takes the HSM"),
         ));
     }
+
     lines.push(("hsm", describe_hsm(report)));
     for spare in report.spares() {
         lines.push(("spare", spare.describe()));
     }
     lines.push(("audit", describe_audit(report)));
+
     if let Some(OpenDrill { session, accepted }) = &report.drilling {
         let (have, left) = (accepted.len(), session.left);
         let text = format!("open, {have} of {} shares, {left} s left", set.m);
@@ -120,6 +126,7 @@ fn describe(report: &StatusReport) -> String {
     for drill in &report.drills {
         lines.push(("drill", describe_drill(drill)));
     }
+
     for owed in &report.owed {
         lines.push(("owed", describe_owed(owed)));
     }
@@ -127,6 +134,7 @@ fn describe(report: &StatusReport) -> String {
         lines.push(("clock", clock_warning(seconds)));
     }
     lines.push(("version", report.version.clone()));
+
     lines
         .iter()
         .map(|(name, value)| format!("{name:<10}{value}\n"))
@@ -161,6 +169,7 @@ fn describe_drill(drill: &DrillStatus) -> String {
         let time = Timestamp::from_unix_seconds(seconds);
         time.map_or_else(|| seconds.to_string(), |time| time.to_string())
     };
+
     let mut text = format!(
         "{} {}",
         drill.kind,
@@ -192,11 +201,13 @@ fn describe_owed(owed: &OwedKey) -> String {
     )
 }
 
-/// Fails with the most urgent problem that affects issuing or the next unlock, if any. `site` names the D-TA in a suggested command.
+/// Fails with the most urgent problem that affects issuing or the next unlock, if any. `instance` names the D-TA in a
+/// suggested command.
 fn verdict(report: &StatusReport, site: &str) -> Result {
     let failed =
         |exit, what: &str, remedy: &str| Err(Error::new(exit, what.to_owned()).remedy_is(remedy));
     let hsm_remedy = report.hsm_remedy.as_deref();
+
     if let Some(blocked) = report.hindrance().filter(|one| *one != Hindrance::Sealed) {
         // The HSM signs the checkpoints.
         let of_hsm = hsm_remedy.filter(|_| blocked == Hindrance::Unsigned);
@@ -206,6 +217,7 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
             of_hsm.unwrap_or(blocked.remedy()),
         );
     }
+
     if report.hsm == HsmState::Unavailable {
         let what = if report.must_keep_running {
             "the authority is issuing, but could not be unlocked again"
@@ -219,6 +231,7 @@ fn verdict(report: &StatusReport, site: &str) -> Result {
                 .unwrap_or("check `dta hsm` and its token; the authority reconnects automatically"),
         );
     }
+
     match report.state {
         // A spare that is only down will work again, and leaves the exit code alone.
         AuthorityState::Unlocked => {

@@ -1,4 +1,4 @@
-//! `dta user`.
+//! `dta user`: the commands that manage the login service's users, devices and sessions.
 
 use std::path::PathBuf;
 
@@ -32,7 +32,7 @@ pub(crate) struct UserCommand {
     command: Command,
 }
 
-/// Scripts still call the login's upkeep here. The help shows it under `dta login`.
+/// Scripts still call the maintenance commands under `dta user`. The help shows them under `dta login`.
 fn hide_upkeep(command: clap::Command) -> clap::Command {
     let is_hidden = command.is_hide_set() || Upkeep::has_subcommand(command.get_name());
     command.hide(is_hidden)
@@ -304,6 +304,7 @@ pub(crate) fn run_user(UserCommand { common, command }: UserCommand) -> Result {
             | Command::Disable { .. }
             | Command::Revoke { .. }
     );
+
     let done = carry_out(&common, command);
     // An import that skips an entry fails, and has changed the other users.
     if may_shut_out {
@@ -412,16 +413,19 @@ fn set(
         let both = format!("{group:?} is given to both --add-group and --remove-group");
         return Err(Error::new(Exit::Usage, both));
     }
+
     let config = common.config()?;
     let before: Owner = ask(&config, &Order::Show(person.name.clone()))?;
     let groups = person.groups.as_ref().unwrap_or(&join);
+
     let desk = config.help_desk.as_ref().map(|desk| desk.settings());
     let seen = match desk.and_then(|desk| desk.promotion(&before.user, groups)) {
         Some(group) => agree_to_promotion(&before, group, yes)?,
         None => None,
     };
     let doubts = common.doubts(groups);
-    // A verifier of an earlier release knows only the first.
+
+    // A verifier of an earlier release knows only the first of these two requests.
     let order = match join.is_empty() && leave.is_empty() && seen.is_none() {
         true => Order::Change(person),
         false => Order::Regroup {
@@ -431,6 +435,7 @@ fn set(
             seen,
         },
     };
+
     let after = common.order(&order, report::owner)?;
     report::changes(&before, &after);
     doubts.warn();
@@ -445,6 +450,7 @@ fn agree_to_promotion(owner: &Owner, group: &str, yes: bool) -> Result<Option<St
             "warning: a member of the help desk may be able to sign in as {name}, and would gain the group {group}:"
         );
         doubts.iter().for_each(|doubt| eprintln!("  {doubt}"));
+
         let question = format!("Does all of that belong to {name}, who shall join {group}?");
         if !yes && is_watched() && !console::ask_yes(&question)? {
             return Err(refused("nothing was changed").remedy_is(
@@ -476,6 +482,7 @@ fn all_mailed(outcome: &Outcome) -> Result {
 fn import(common: &Common, args: &ImportArgs) -> Result {
     let mut list = read_list(args)?;
     report::columns(&list, args.dry_run);
+
     let order = Order::Import {
         people: std::mem::take(&mut list.people),
         delivery: args.how.delivery(),
@@ -485,11 +492,13 @@ fn import(common: &Common, args: &ImportArgs) -> Result {
     };
     let mut outcome: Outcome = ask(&common.config()?, &order)?;
     outcome.changes.skipped.splice(..0, list.skipped.drain(..));
+
     let imported = Imported { outcome, list };
     output::print(&imported, |imported| report::import(&imported.outcome))?;
     if args.dry_run {
         eprintln!("That was a dry run: nothing was changed.");
     }
+
     match &imported.outcome.changes.skipped[..] {
         [] => all_mailed(&imported.outcome),
         all @ [first, ..] => Err(Error::new(
@@ -504,6 +513,7 @@ fn read_list(args: &ImportArgs) -> Result<Roster> {
     let (file, now) = (&args.file, login_server::verifier::now());
     let bytes = files::read(file, LONGEST_LIST)?;
     files::decode(file, &bytes)?;
+
     let options = roster::Options {
         id_column: args.id_column.as_deref(),
         keep_going: args.keep_going,

@@ -51,6 +51,7 @@ impl Controller {
             transcript: ready.transcript,
         };
         let kept = String::from_utf8(transcript.to_bytes()).expect("JSON is UTF-8");
+
         let succession = Succession {
             manifest: ready.manifest,
             wraps: ready.wraps,
@@ -58,6 +59,7 @@ impl Controller {
             next_key: ready.next_key.as_ref(),
             transcript: kept.trim_end(),
         };
+
         tracing::info!("{}: committing", K::NAME);
         let change = controller.state.succeed(succession);
         let change = change.map_err(|error| match controller.state.settle() {
@@ -65,6 +67,7 @@ impl Controller {
             Err(doubt) => conflict(format!("{error}; {doubt}"), doubt.remedy()),
         })?;
         tracing::info!("{}: committed", K::NAME);
+
         controller.change = None;
         let chain = controller.state.chain().clone();
         let is_new_epoch = ready.next_key.is_some();
@@ -104,6 +107,7 @@ impl Controller {
         if let Ok(replaced) = replaced {
             replaced.map_err(internal)?;
         }
+
         Ok(Committed {
             papers: papers(&chain, transcript),
             logged,
@@ -123,10 +127,12 @@ impl ControllerState {
         if let Some(kept) = kept.iter().find(is_of_kind) {
             return Ok(papers(chain, serde_json::from_str(kept).map_err(internal)?));
         }
+
         let mut pairs = chain.manifests().windows(2);
         if !pairs.any(|pair| K::leads(&pair[0].manifest, &pair[1].manifest)) {
             return Err(Problem::new(ProblemType::NotFound, K::NEVER));
         }
+
         let detail =
             "the transcript is not stored here: a restored or recovered state directory has none";
         let remedy = "use the papers that were written during the ceremony";
@@ -145,8 +151,8 @@ fn papers<T>(chain: &ManifestChain, transcript: Signed<T>) -> Papers<T> {
     }
 }
 
-/// Rebuilds the log's entry after a crash. `kept` is the transcript of the change that made this generation. `None`
-/// unless it matches the last manifest, and a node of the one before signed it.
+/// Rebuilds the log's entry after a crash, from the stored transcript of the change that made this generation. `None`
+/// unless the transcript matches the last manifest, and a node of the manifest before that signed it.
 pub(crate) fn event_of_transcript(
     kept: &str,
     chain: &ManifestChain,
@@ -163,11 +169,13 @@ pub(crate) fn event_of_transcript(
         let [.., before, last] = chain.manifests() else {
             return None;
         };
+
         let mut nodes = before.manifest.node_keys.iter();
         let is_true = signed.transcript.manifest_hash() == last.manifest.hash()
             && nodes.any(|node| signed.is_signed_by(node));
         is_true.then(|| K::event(&signed, &last.manifest, generation, roots))
     }
+
     of::<Resharing>(kept, chain, generation, roots)
         .or_else(|| of::<Changing>(kept, chain, generation, roots))
 }

@@ -1,7 +1,7 @@
 //! Changes of the manifest: a reshare, or adding or removing an HSM. At most one change is open, and none while the
 //! holders are asked for a split.
 //!
-//! Both kinds take the same steps. `order` checks the plan and its approvals. The kind of change prepares a proposal
+//! Both kinds take the same steps. `approval` checks the plan and its approvals. The kind of change prepares a proposal
 //! and collects the holders' answers. `commit` switches to the signed manifest in one transaction, and logs it.
 //! `retire` destroys the seal keys that are left over.
 
@@ -98,6 +98,7 @@ impl Controller {
             }
         };
         let reason = reason.to_owned();
+
         match controller.change.take() {
             None => {}
             Some(OpenChange::Reshare(resharing)) => {

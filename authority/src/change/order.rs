@@ -1,4 +1,4 @@
-//! An operator's order for a change, checked before any key is made.
+//! Checks the plan and the approvals of a change that an operator requests, before any key is generated.
 
 use std::time::Duration;
 
@@ -58,6 +58,7 @@ impl ControllerState {
         let refuse = |kind, detail: String, remedy| with_remedy(Problem::new(kind, detail), remedy);
         let plan = K::Plan::read(text)
             .map_err(|mistakes| refuse(ProblemType::Malformed, mistakes.to_string(), None))?;
+
         let fits = plan.check_against(self.state.chain().current());
         fits.map_err(|error| {
             let kind = match error {
@@ -66,6 +67,7 @@ impl ControllerState {
             };
             refuse(kind, error.to_string(), error.remedy())
         })?;
+
         K::keep_apart(&plan, &self.state)
             .map_err(|error| refuse(K::TWO_ROLES, error.to_string(), error.remedy()))?;
         Ok(plan)
@@ -84,17 +86,20 @@ impl Controller {
         let lifetime = self.lifetime(minutes)?;
         controller.refuse_open_change()?;
         let plan = controller.check_plan::<K>(&text)?;
+
         let refuse = |error: NotApproved| {
             let problem = Problem::new(ProblemType::NotPermitted, error.to_string());
             with_remedy(problem, error.remedy())
         };
         let approved = Approved::check_numbered(&plan, approvals).map_err(refuse)?;
+
         let mut taken = Steps::default();
         taken.note(plan.checked(), now()?);
         if plan.approval().is_some() {
             let names = approved.names_for(&plan).map_err(refuse)?;
             taken.note(steps::approvals(&plan, &names), now()?);
         }
+
         Ok(Order {
             plan,
             text,
@@ -118,6 +123,7 @@ impl Controller {
     pub(crate) fn sign_as_node(&self, bytes: &[u8]) -> Result<[u8; 64], Problem> {
         let signature = self.shared.token.sign(bytes);
         let signature = signature.map_err(|error| TokenError::Hsm(error).problem())?;
+
         let node = &self.shared.node;
         node.verify(bytes, &signature)
             .ok()

@@ -1,9 +1,9 @@
-//! Tracks owed seal keys: keys that the manifests have retired but that are not yet destroyed on their HSM.
+//! Tracks seal keys that are pending destruction: the manifests have retired them, but they still exist on their HSM.
 //!
 //! Nothing extra is stored. The manifest chain, signed by M holders, lists the retired keys. The audit log lists the
-//! destroyed ones: each `seal-key-destroyed` is durable before it is reported. The difference is owed. It survives
-//! restarts, and write access to the disk cannot cancel it. This covers HSMs that were unreachable during a reshare or
-//! at their removal. Pure: the caller supplies the log and the chain.
+//! destroyed ones: each `seal-key-destroyed` is durable before it is reported. The difference is pending destruction.
+//! It survives restarts, and write access to the disk cannot cancel it. This covers HSMs that were unreachable during a
+//! reshare or at their removal. This module does no I/O: the caller supplies the log and the chain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +20,16 @@ type KeyOn = (String, String);
 /// The reason logged for destroying a seal key of an earlier epoch.
 pub(crate) const SUPERSEDED: &str = "superseded";
 
-/// The destroyed seal keys. It is rebuilt from the log at startup, so it survives a restart.
+/// Tracks which seal keys were destroyed. The tracker is rebuilt from the log at startup, so it survives a restart.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyBook {
     /// Each key with its logged reason.
     destroyed: BTreeMap<KeyOn, String>,
-    /// Keys on an HSM that was declared gone. They are no longer owed, but their destruction is unconfirmed.
+    /// Keys on an HSM that was declared gone. They are no longer pending destruction, but their destruction is
+    /// unconfirmed.
     given_up: BTreeSet<KeyOn>,
-    /// Keys whose destruction appears only in unsigned entries. They stay owed, but no manifest may have them in force.
+    /// Keys whose destruction appears only in unsigned entries. They stay pending destruction, but no manifest may have
+    /// them in force.
     said: BTreeMap<KeyOn, String>,
     /// Why the last attempt to destroy keys on an HSM failed, by serial number. Kept only in memory.
     reasons: BTreeMap<String, String>,
@@ -103,16 +105,16 @@ impl KeyBook {
         })
     }
 
-    /// The HSMs and their owed keys, oldest first. Leaves out HSMs that a recovery gave up as lost or an operator
-    /// declared gone.
+    /// The keys that are pending destruction, with their HSMs, oldest first. Leaves out HSMs that a recovery gave up as
+    /// lost or an operator declared gone.
     pub(crate) fn owed(&self, chain: &ManifestChain) -> Vec<Member> {
         let mut owed = self.left(chain);
         owed.retain(|member| !self.is_given_up(&member.key));
         owed
     }
 
-    /// Like `owed`, but includes HSMs declared gone. Nothing waits for those, but their keys are destroyed if they
-    /// reappear.
+    /// Like `pending_destruction`, but includes HSMs declared gone. Nothing waits for those, but their keys are
+    /// destroyed if they reappear.
     pub(crate) fn left(&self, chain: &ManifestChain) -> Vec<Member> {
         let manifests = chain.manifests().iter().map(|signed| &signed.manifest);
         self.left_after(&manifests.collect::<Vec<_>>())
@@ -127,6 +129,7 @@ impl KeyBook {
                 .iter()
                 .any(|key| key.key_label == member.key.key_label)
         });
+
         left.iter()
             .map(|member| member.key.hsm.to_string())
             .collect()
@@ -143,6 +146,7 @@ impl KeyBook {
         let last = manifests.last().into_iter();
         let in_force = last.flat_map(|manifest| &manifest.hsm_keys).map(key_on);
         let in_force: BTreeSet<_> = in_force.collect();
+
         let mut left: Vec<Member> = Vec::new();
         for manifest in &manifests[since..] {
             for key in &manifest.hsm_keys {
@@ -153,6 +157,7 @@ impl KeyBook {
                 let Some(node) = node_on(manifest, &key.hsm) else {
                     continue;
                 };
+
                 let member = Member {
                     key: key.clone(),
                     node: node.clone(),
@@ -164,10 +169,11 @@ impl KeyBook {
                 }
             }
         }
+
         left
     }
 
-    /// The owed keys, for `dta status`.
+    /// The keys that are pending destruction, for `dta status`.
     pub(crate) fn report(&self, chain: &ManifestChain) -> Vec<OwedKey> {
         let report = |member: &Member| OwedKey {
             hsm: member.key.hsm.to_string(),

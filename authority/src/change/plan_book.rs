@@ -1,4 +1,4 @@
-//! Finds in the audit log the plan of this D-TA's last founding, recovery or reshare.
+//! Finds in the audit log the plan of this D-TA's latest initial ceremony, recovery or reshare.
 //!
 //! The log has the hash of each ceremony's transcript, and the transcript names the plan. This identifies the approvers
 //! without storing them. A new log started after a restore names no plan.
@@ -14,7 +14,7 @@ use base::sync::lock;
 pub(crate) struct PlanBook(Mutex<Option<Hash>>);
 
 impl PlanBook {
-    /// The events that the book records.
+    /// The events that the tracker records.
     pub(crate) const NOTED: [&str; 4] = [
         "ceremony-init",
         "ceremony-recover",

@@ -1,9 +1,10 @@
 //! Destroys obsolete seal keys on every HSM of this D-TA: those of earlier epochs, of an abandoned reshare, and of
 //! removed HSMs.
 //!
-//! Each token is [`Proven`] first, so a machine that does not own it destroys nothing. Every step can be repeated. The
-//! token records what is pending (see [`state::PendingObject`]). A key stays owed (see [`super::owed`]) until its destruction
-//! is verified and logged. Unreachable HSMs are retried.
+//! Each token is verified as a [`Proven`] first, so a machine that does not own it destroys nothing. Every step can be
+//! repeated. The token records the key of an unfinished reshare (see [`state::PendingObject`]). A key stays pending
+//! destruction (see [`super::pending_destruction`]) until its destruction is verified and logged. Unreachable HSMs are
+//! retried.
 
 use std::time::Instant;
 
@@ -41,6 +42,7 @@ impl Controller {
             Ok(()) => self.retire_each(controller, &mut retired),
             Err(problem) => retired.left.push(problem),
         }
+
         if !retired.left.is_empty() || !retired.left_on_removed.is_empty() {
             controller.retire_again = Some(Instant::now() + RETIRE_PAUSE);
         }
@@ -79,16 +81,18 @@ impl Controller {
         }
     }
 
-    /// Destroys the owed keys on removed HSMs that are reachable through `hsms`.
+    /// Destroys the keys that are pending destruction on removed HSMs that are reachable through `hsms`.
     pub(crate) fn retire_removed(&self, hsms: &OtherHsms, state: &StateDir, retired: &mut Retired) {
         let chain = state.chain();
         let members = Member::all(chain);
         let removed = |left: &Member| members.iter().all(|other| other.key.hsm != left.key.hsm);
         let left = self.shared.status.left_keys().into_iter();
+
         for member in left.filter(removed) {
             let found = self.find_member(hsms, &member, chain);
             let done =
                 found.and_then(|token| self.retire_on_removed(&token, &member, state, retired));
+
             // Nothing waits for an HSM that was declared gone. If it answered after all, its keys have just been
             // destroyed.
             if self.shared.status.is_given_up(&member) {
@@ -160,6 +164,7 @@ impl Controller {
         if !label.as_str().starts_with(SEAL_KEY_PREFIX) {
             return Err(TokenError::NoSealKey(label).into());
         }
+
         if label != current.key_label {
             retire(&label, "uncommitted")?;
         }
@@ -179,12 +184,15 @@ impl Controller {
         let label = &member.key.key_label;
         token.destroy(label, state)?;
         self.log(gone(&member.key.hsm, label, "removed"))?;
-        // If a crash leaves the entry unsigned, the key is owed again, and the HSM needs its node key to prove who it is.
+
+        // If a crash leaves the entry unsigned, the key is pending destruction again, and the HSM needs its node key to
+        // prove its identity.
         self.shared.checkpointer.cover()?;
         retired.destroyed.push(DestroyedKey {
             hsm: member.key.hsm.to_string(),
             key: label.to_string(),
         });
+
         // The node key is no longer trusted. Destroy it last, because the HSM proves its identity with it.
         let others = self.shared.status.left_keys();
         if others.iter().all(|other| other.node != member.node) {

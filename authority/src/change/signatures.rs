@@ -89,12 +89,14 @@ impl Signatures {
             occasion,
             document,
         } = self.subject;
+
         if session != self.id() {
             let detail = format!("this answer is for a different {occasion}, not the open one");
             let problem = Problem::new(ProblemType::ShareRefused, detail);
             let remedy = "send the holder the request for the open change";
             return Err(with_remedy(problem, Some(remedy)));
         }
+
         let is_good = self.set.holder(signature.index).is_some_and(|holder| {
             holder.name == signature.name
                 && holder
@@ -106,6 +108,7 @@ impl Signatures {
             let detail = format!("this is not a holder's signature over the {document}");
             return Err(Problem::new(ProblemType::ShareRefused, detail));
         }
+
         Ok(!self.signed.contains_key(&signature.index))
     }
 

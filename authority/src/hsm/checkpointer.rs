@@ -27,7 +27,7 @@ const OVERDUE: Duration = Duration::from_secs(4);
 const MINUTE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-/// A running authority makes every checkpoint through this.
+/// Creates every checkpoint of a running authority, and stores the latest one on the HSM.
 pub(crate) struct Checkpointer {
     log: Arc<Log>,
     status: Arc<StatusSource>,
@@ -88,7 +88,7 @@ impl Checkpointer {
             .map_err(|error| problem("no checkpoint covers the audit log yet", &error))
     }
 
-    /// Like `cover`, for an operation that is already done and must not be repeated.
+    /// Like [`Checkpointer::cover`], for an operation that is already done and must not be repeated.
     pub(crate) fn cover_done(&self) -> Result<(), Problem> {
         self.cover().map_err(|problem| {
             let detail = format!("the operation succeeded, but {}", problem.detail());
@@ -98,14 +98,15 @@ impl Checkpointer {
         })
     }
 
-    /// Call after a restriction that leaves the fingerprint alone, such as a revocation, which a rolled-back disk would undo.
+    /// Call after a restriction that leaves the state digest alone, such as a revocation, which a rolled-back disk
+    /// would undo.
     pub(crate) fn after_restriction(&self) {
         lock(&self.schedule).soon = Some(self.log.tree_head().size);
         self.cover_and_keep_in_haste();
     }
 
-    /// Call after a change of the state's fingerprint, at an unlock, and as a lock ends. A failure
-    /// refuses nothing, and shows in the status.
+    /// Call after a change of the state digest, at an unlock, and as a lock ends. A failure refuses nothing, and shows
+    /// in the status.
     pub(crate) fn keep_at_once(&self) {
         self.make_keeping_due();
         self.cover_and_keep_in_haste();
@@ -143,6 +144,7 @@ impl Checkpointer {
         if !self.is_keeping_due() {
             return;
         }
+
         let signed = self.log.last_checkpoint().head().size;
         let outcome = self
             .write_to_token()
@@ -154,6 +156,7 @@ impl Checkpointer {
         let HsmCheckpoint::Failed { reason } = outcome else {
             return lock(&self.schedule).note_written(signed, Instant::now());
         };
+
         lock(&self.schedule).failed = Some(Instant::now());
         if is_news {
             tracing::warn!(
@@ -176,6 +179,7 @@ impl Checkpointer {
         if self.log.unsigned_for() >= OVERDUE {
             return;
         }
+
         match self.cover_by(&self.hasty, HASTE) {
             Ok(()) => self.keep(),
             Err(error) => tracing::warn!(
@@ -198,6 +202,7 @@ impl Checkpointer {
             compare_log(token.client(), &chain, &self.log)?;
             self.compared.store(true, Ordering::Release);
         }
+
         Ok(token.sign(head)?)
     }
 }

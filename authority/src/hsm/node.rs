@@ -44,6 +44,7 @@ impl ThisNode {
         if self.known.get().is_some() {
             return Ok(());
         }
+
         for candidate in self.candidates.iter() {
             match client.find_node_key(candidate.node.as_str()) {
                 Ok(found) if found.public_key == candidate.public_key() => {

@@ -1,8 +1,8 @@
 //! Finds this D-TA's other HSMs behind `other_hsm_sockets`, and identifies them by the manifests.
 //!
 //! An HSM must have the serial number **and** the node key named in a manifest, and signs a fresh challenge to prove
-//! it. Labels prove nothing, and serial numbers can be copied. Anything else on a socket is reported as a stranger. All
-//! calls wait for the HSM, so run them on a blocking thread.
+//! it. Labels prove nothing, and serial numbers can be copied. A token with the serial number but not the node key is
+//! reported as an impostor. All calls wait for the HSM, so run them on a blocking thread.
 
 use std::path::{Path, PathBuf};
 
@@ -87,6 +87,7 @@ impl OtherHsms {
             };
             answers.push(format!("{}: {found}", socket.display()));
         }
+
         Err(match stranger {
             Some(socket) => member.stranger(socket),
             None => member.away(answers),
@@ -108,11 +109,13 @@ impl OtherHsms {
         if self.sockets.is_empty() {
             return Ok(());
         }
+
         let members = Member::all(chain).into_iter();
         for member in members.filter(|member| member.node != *in_use.node()) {
             let Ok(found) = self.find(&member) else {
                 continue;
             };
+
             let token = Token::behind(found.client().clone(), &ThisNode::known(member.node));
             if let Err(error @ TokenError::Anchor(AnchorError::RolledBack { .. })) =
                 token.refuse_older(chain, &member.key)

@@ -111,6 +111,7 @@ impl Owner {
         if !Member::all(chain).contains(&member) {
             return Err(TokenError::OtherNodeKey(member.node.node));
         }
+
         Identified::prove(connection, &member)
     }
 }

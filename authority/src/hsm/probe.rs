@@ -21,7 +21,7 @@ use super::token::{PATIENCE, TokenError};
 /// `dta status` gives up shortly after this timeout.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What an HSM must fit in order to unlock this machine.
+/// The manifests and wraps that an HSM must match in order to unlock this machine.
 pub(crate) struct SealedState {
     pub(crate) chain: ManifestChain,
     /// One for each HSM of the current manifest.
@@ -109,6 +109,7 @@ impl Probe {
             outcome: Mutex::default(),
             answered: Condvar::new(),
         });
+
         let client = self.client.clone();
         let owner = Arc::clone(&self.owner);
         let state = Arc::clone(state);
@@ -127,6 +128,7 @@ impl Probe {
             });
             open.answered.notify_all();
         });
+
         Arc::clone(last.insert(probe))
     }
 }
@@ -199,7 +201,7 @@ impl PendingProbe {
     }
 }
 
-/// The state of each HSM in `keys`. The first of `outcomes` is that of `hsm_socket`.
+/// The status of each HSM in `keys`. The first of `outcomes` is the outcome for `hsm_socket`.
 pub(crate) fn statuses(keys: &[HsmKey], outcomes: &[ProbeOutcome]) -> Vec<HsmStatus> {
     // An HSM that has not answered may be behind any socket on which no other has.
     let unexplained = outcomes.iter().filter(|outcome| outcome.serial.is_none());
@@ -225,6 +227,7 @@ pub(crate) fn statuses(keys: &[HsmKey], outcomes: &[ProbeOutcome]) -> Vec<HsmSta
             None if unexplained.is_empty() => (HsmHealth::NoSocket, None),
             None => (HsmHealth::Unreachable, Some(unexplained.join("; "))),
         };
+
         HsmStatus {
             serial: key.hsm.to_string(),
             label: key.token_label.to_string(),

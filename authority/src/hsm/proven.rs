@@ -75,8 +75,8 @@ impl Identified {
         owner.compare(self.client(), chain, &self.key)
     }
 
-    /// Makes this machine the token's owner, whoever that was. It destroys no key. `keepsakes` are the checkpoints that
-    /// were found on all tokens of this D-TA.
+    /// Makes this machine the token's owner, whoever that was. It destroys no key. `hsm_checkpoints` are the
+    /// checkpoints that were found on all tokens of this D-TA.
     pub(crate) fn take(
         self,
         owner: &Owner,
@@ -199,7 +199,7 @@ impl<'a> Proven<'a> {
         Ok(self.client().seal_key_exists(label.as_str())?)
     }
 
-    /// Opens this token's stored wrap.
+    /// Decrypts this token's stored wrap.
     pub(crate) fn open_wrap(&self, state: &StateDir) -> Result<KHsm, TokenError> {
         open_wrap(self.client(), &self.serial, state)
     }
@@ -250,7 +250,7 @@ impl<'a> Proven<'a> {
         }
     }
 
-    /// Notes which seal key will be made, or that none is being made.
+    /// Records on the token which seal key will be generated, or that none is being generated.
     pub(crate) fn note_pending(
         &self,
         authority: AuthorityId,
@@ -270,8 +270,8 @@ impl<'a> Proven<'a> {
     }
 }
 
-/// Opens the stored wrap of the current HSM `serial`, as an unlock does. Only this shows that a seal key is the true one,
-/// because the health check passes any AES key under its label.
+/// Decrypts the stored wrap of the current HSM `serial`, as an unlock does. Only this shows that a seal key is the true
+/// one, because the health check passes any AES key under its label.
 pub(crate) fn open_wrap(
     client: &HsmClient,
     serial: &Name,

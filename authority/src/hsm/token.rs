@@ -1,6 +1,7 @@
 //! The authority's use of its HSM: checks that it is the right token, and signs with the node key.
 //!
-//! Nothing here changes the token; `proven` does that. Everything here waits for the HSM and belongs on a blocking thread.
+//! Nothing here changes the token; `verified_token` does that. Everything here waits for the HSM and belongs on a
+//! blocking thread.
 
 use std::path::Path;
 use std::time::Duration;
@@ -106,6 +107,7 @@ impl Token {
     pub(crate) fn compare<'a>(&self, chain: &'a ManifestChain) -> Result<&'a HsmKey, TokenError> {
         let key = self.listed(chain)?;
         self.client.refresh()?;
+
         // The anchor comes first, because the likeliest reason for a missing key is a disk from before a reshare.
         self.refuse_older(chain, key)?;
         seal_key(&self.client, key).check()?;
@@ -180,7 +182,8 @@ impl From<TokenError> for Problem {
 }
 
 impl TokenError {
-    /// Tells a contradiction from a check that could not be made.
+    /// Turns an error that contradicts this machine into `Taken`. The error of a check that could not be made stays as
+    /// it is.
     pub(super) fn or_taken(self) -> Self {
         match &self {
             Self::Anchor(AnchorError::RolledBack { .. }) => Self::Taken(Box::new(self)),
@@ -189,7 +192,7 @@ impl TokenError {
         }
     }
 
-    /// Tells a lost seal key from an HSM that does not answer.
+    /// Distinguishes a lost seal key from an HSM that does not answer.
     pub(super) fn of_seal_key(error: impl Into<OpenKHsmError>) -> Self {
         match error.into() {
             lost @ (OpenKHsmError::WrongKey
@@ -265,6 +268,7 @@ impl TokenError {
             | Self::NoSealKey(_)
             | Self::StillThere(_) => ProblemType::HsmUnavailable,
         };
+
         let detail = match self {
             // The cause says which file could not be read, or why.
             Self::Log(error) if matches!(**error, OpenError::Tiles(_) | OpenError::Io { .. }) => {

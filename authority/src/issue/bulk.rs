@@ -66,6 +66,7 @@ impl Issuer {
             order: Arc::new(order),
             place,
         };
+
         let given = match wants_lines(arrived.head) {
             true => work.stream(standing).await,
             false => work.document(arrived, standing).await,
@@ -98,6 +99,7 @@ impl Work {
         for number in self.order.chunks.clone() {
             chunks.push(self.chunk(number, Form::Part).await?);
         }
+
         let document = chunks_document(&chunks, self.order.next_chunk());
         let draft = Draft::permits(document).with_standing(standing);
         let checkpoint = self.issuer.log().last_checkpoint();
@@ -111,6 +113,7 @@ impl Work {
         let mut rest = self.order.chunks.clone();
         let first = rest.next().expect("a request begins before its end");
         let line = self.chunk(first, Form::Line).await?;
+
         let (sender, receiver) = mpsc::channel(1);
         sender.try_send(line).expect("there is room for one");
         tokio::spawn(async move {
@@ -121,6 +124,7 @@ impl Work {
                 tracing::debug!("cut off a permit stream that took too long");
             }
         });
+
         let body = StreamBody::new(frames(receiver));
         Ok(head_of_lines(standing.as_ref()).map(|()| Either::Right(body)))
     }
@@ -133,6 +137,7 @@ impl Work {
                 tracing::debug!(chunk = number, "the client stopped reading a permit stream");
                 return;
             };
+
             match self.chunk(number, Form::Line).await {
                 Ok(line) => room.send(line),
                 Err(problem) => {
@@ -154,6 +159,7 @@ impl Work {
             self.issuer.refusals.count(problem.kind());
             return problem;
         }
+
         let request = late_refusal::of_permits(&self.order.logged);
         let logged = self
             .issuer
@@ -164,6 +170,7 @@ impl Work {
     /// Computes one chunk, and returns it once its entry is durable.
     async fn chunk(&self, number: u32, form: Form) -> Result<Zeroizing<Vec<u8>>, Problem> {
         self.issuer.check_issuing()?;
+
         let turn = self.place.turn().await;
         let (bytes, durable) = if self.order.permits_in(number) <= FEW {
             let computed = self.issuer.compute(&self.order, number, form);
@@ -171,7 +178,7 @@ impl Work {
             computed?
         } else {
             let (issuer, order) = (Arc::clone(&self.issuer), Arc::clone(&self.order));
-            // This work cannot be cancelled, so it keeps its turn and place until it is done.
+            // This work cannot be cancelled, so it keeps its turn and its reservation until it is done.
             let work = tokio::task::spawn_blocking(move || {
                 let computed = issuer.compute(&order, number, form);
                 drop(turn);
@@ -183,6 +190,7 @@ impl Work {
                 Problem::new(ProblemType::Internal, detail)
             })??
         };
+
         durable.await.map_err(audit_unavailable)?;
         Ok(bytes)
     }
@@ -206,11 +214,13 @@ impl Issuer {
         self.vault().with(|keyring| {
             let now = unix_seconds();
             let Issued { body, event } = order.chunk(number, keyring, now)?;
+
             // From here on, a revocation counts these permits as issued.
             if let Some(promise) = Promise::of(&event) {
                 self.ledger().promise(&promise, now);
             }
             self.ledger().count(&event, now);
+
             let bytes = match form {
                 Form::Part => body,
                 Form::Line => order.line(number, &body, &keyring.response.key)?,

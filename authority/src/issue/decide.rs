@@ -139,6 +139,7 @@ pub(crate) fn decide(
         }
         .into();
     }
+
     let credential = match Credential::verify(arrived, names, keyring) {
         Ok(credential) => credential,
         Err(problem) => return Decision::Unproven(problem).into(),
@@ -146,6 +147,7 @@ pub(crate) fn decide(
     let caller = keyring
         .caller(credential.keyid())
         .expect("its signature was just verified");
+
     let mut case = Case {
         arrived,
         names,
@@ -157,6 +159,7 @@ pub(crate) fn decide(
         identity: None,
         standing: None,
     };
+
     let decision = match case.decide() {
         Ok(decision) => decision,
         Err(problem) => case.refuse(problem),
@@ -193,20 +196,25 @@ impl<'a> Case<'a> {
         if let Some(decision) = self.burn_nonce()? {
             return Ok(decision);
         }
+
         if self.arrived.call == Call::Authority {
             self.charge(Meter::Introductions, 1)?;
             return Ok(Decision::Introduce(Box::new(self.caller.describe())));
         }
+
         // A customer that was suspended after a theft needs the log most.
         if matches!(self.arrived.call, Call::Log | Call::LogEntries) {
             return self.read_log();
         }
-        // It also reads its revocations, without which a login that restarts lets nobody in.
+
+        // A suspended customer may also read its revocations, without which a login service that restarts lets nobody
+        // in.
         if self.arrived.call != Call::Revocations {
             self.require_active()?;
         }
         let policy = &self.caller.customer.policy;
         self.credential.check_origin(self.arrived, policy)?;
+
         let issued = match self.arrived.call {
             Call::ClientShare => self.client_share()?,
             Call::ServerShare => self.server_share()?,
@@ -227,6 +235,7 @@ impl<'a> Case<'a> {
         if self.arrived.call == Call::Log {
             return read_proofs(self.arrived);
         }
+
         let query = PageQuery::parse(self.arrived.head.uri.query())?;
         Ok(Decision::Read(Reading::Page(
             self.caller.customer.id.clone(),
@@ -234,12 +243,13 @@ impl<'a> Case<'a> {
         )))
     }
 
-    /// Checks the body against the ticket, before the ticket is spent. A thief without the device's key must not be
+    /// Checks the body against the ticket, before the ticket is spent. An attacker without the device's key must not be
     /// able to spend it.
     fn check_granted(&self) -> Result<(), Problem> {
         let Credential::Ticket(ticket, _) = &self.credential else {
             return Ok(());
         };
+
         match self.arrived.call {
             Call::ClientShare => {
                 let request = ClientShareRequest::parse(self.arrived.body)?;
@@ -268,6 +278,7 @@ impl<'a> Case<'a> {
             customer: Some(self.caller.customer.id.as_str()),
         };
         let deadline = expires.saturating_add(SKEW_SECONDS);
+
         let replayed = || {
             let detail = match once.ticket {
                 None => format!("the nonce {nonce} was already used with this key"),
@@ -279,6 +290,7 @@ impl<'a> Case<'a> {
             };
             Problem::new(ProblemType::Replayed, detail)
         };
+
         // The cache stays consistent, so a poisoned lock is safe to use.
         let replay = self.memory.replay.lock();
         let mut replay = replay.unwrap_or_else(PoisonError::into_inner);
@@ -326,6 +338,7 @@ impl<'a> Case<'a> {
         if roles.iter().any(|role| has.contains(role)) {
             return Ok(());
         }
+
         let names: Vec<_> = roles.iter().map(Role::to_string).collect();
         let detail = format!(
             "this signing key does not have the role {}",
@@ -341,6 +354,7 @@ impl<'a> Case<'a> {
         let tokens = u32::try_from(tokens).unwrap_or(u32::MAX);
         let rates = &self.memory.rates;
         let taken = rates.take(&customer.id, rate, tokens, self.arrived.moment);
+
         let (standing, result) = match taken {
             Ok(standing) => (Some(standing), Ok(())),
             Err((problem, standing)) => (standing, Err(problem)),
@@ -349,7 +363,7 @@ impl<'a> Case<'a> {
         result
     }
 
-    /// Requires a recipient if the customer's policy allows only sealed replies for this operation.
+    /// Requires a recipient if the customer's policy allows only encrypted replies for this operation.
     fn require_recipient(
         &self,
         operation: Operation,
@@ -358,6 +372,7 @@ impl<'a> Case<'a> {
         if recipient.is_some() || !self.caller.customer.policy.requires_sealed(operation) {
             return Ok(());
         }
+
         let detail = format!(
             "the customer's policy requires sealed replies for {operation}: set `recipient`"
         );
@@ -370,6 +385,7 @@ impl<'a> Case<'a> {
         self.require_recipient(Operation::ClientShare, request.recipient)?;
         let master = self.master(request.key)?;
         self.charge(Meter::Operation(Operation::ClientShare), 1)?;
+
         let point = IdentityPoint::hash(master.suite, &identity(request.identity)).normalised();
         let tag = self.tag(&point);
         self.issuance(master).client_share(&request, &point, tag)
@@ -390,17 +406,20 @@ impl<'a> Case<'a> {
         self.require_recipient(Operation::TimePermit, request.recipient)?;
         let master = self.master(request.key)?;
         self.check_permits(&request)?;
+
         let chunks = match wants_lines(self.arrived.head) {
             true => request.wanted(),
             false => request.wanted_in_a_document(),
         };
         let permits = request.permits_in(&chunks);
         self.charge(Meter::Operation(Operation::TimePermit), permits)?;
+
         // In a bulk request, the reply names the revoked identities and the others get their permits.
         let only = match request.identities[..] {
             [identity] => Some(self.refuse_revoked(identity, &request, master.suite)?),
             _ => None,
         };
+
         let Issuance {
             logged,
             context,
@@ -419,16 +438,18 @@ impl<'a> Case<'a> {
         })
     }
 
-    /// The key must have every role whose power a split hands to others.
+    /// The key must have every role whose privileges a split hands to others.
     fn split(&mut self) -> Result<Decision, Problem> {
         for role in [Role::Enrol, Role::ServerShare, Role::Revoke] {
             self.require_role(&[role])?;
         }
+
         let wanted = match split::Recall::parse(self.arrived.body)? {
             Some(split::Recall { recall }) => Wanted::Recall(recall),
             None => Wanted::Round(Box::new(split::Request::parse(self.arrived.body)?)),
         };
         self.charge(Meter::Introductions, 1)?;
+
         Ok(Decision::Split(Box::new(SplitCall {
             customer: self.caller.customer.id.clone(),
             signed: self.signed_request(),
@@ -476,6 +497,7 @@ impl<'a> Case<'a> {
             expires: self.credential.expires(),
             ticket: self.credential.ticket_tag(self.keyring),
         };
+
         Issuance {
             authority_id: &self.names.authority_id,
             master,
@@ -489,11 +511,13 @@ impl<'a> Case<'a> {
         if problem.kind().is_failure() {
             return Decision::Failed(problem);
         }
+
         let limited = problem.kind() == ProblemType::RateLimited;
         let (rates, customer) = (&self.memory.rates, &self.caller.customer.id);
         if limited || !rates.logs_refusal(customer, self.arrived.moment) {
             return Decision::Limited(problem);
         }
+
         let event = self.refused_event(&problem);
         Decision::Refused(problem, event)
     }
@@ -538,6 +562,7 @@ impl Credential {
             authority_id_hex: &names.authority_id_hex,
             now_unix: arrived.now,
         };
+
         let parts = request_parts(arrived.head);
         match arrived.call.claim(&parts) {
             Claim::Ticket(_) => {}
@@ -551,6 +576,7 @@ impl Credential {
                 return Err(Problem::new(ProblemType::Unsigned, detail));
             }
         }
+
         let ticket = verify_ticket(&parts, &expected, |keyid, issuer| {
             let caller = keyring.caller(keyid)?;
             let own = caller.customer.id.as_str() == issuer;
@@ -593,7 +619,7 @@ impl Credential {
         }
     }
 
-    /// What a sealed reply is bound to.
+    /// What an encrypted reply is bound to.
     pub(crate) fn context(&self, authority: AuthorityIdHex) -> ReplyContext {
         match self {
             Self::Signature(request) => ReplyContext::of_signed(authority, &request.signature_base),
@@ -622,6 +648,7 @@ impl Credential {
         let known = |origin: &[u8]| {
             std::str::from_utf8(origin).is_ok_and(|origin| policy.allows_origin(origin))
         };
+
         match self {
             Self::Signature(_) => Ok(()),
             Self::Ticket(..) if origins.all(|origin| known(origin.as_bytes())) => Ok(()),

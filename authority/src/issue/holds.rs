@@ -1,7 +1,7 @@
 //! Identities whose revocation is waiting for the controller, which may itself be waiting for the HSM.
 //!
-//! They get no permits meanwhile. Holds are kept only in memory. Only the revocation is durable, and the caller is told
-//! if it fails.
+//! They get no permits meanwhile. Pending revocations are kept only in memory. Only the finished revocation is durable,
+//! and the caller is told if it fails.
 
 use std::sync::{Arc, Weak};
 
@@ -17,7 +17,7 @@ pub(crate) struct Hold {
     pub(crate) from: u32,
 }
 
-/// All holds. There is at most one per order waiting for the controller.
+/// All pending revocations. There is at most one per request that is waiting for the controller.
 #[derive(Debug, Default)]
 pub(crate) struct Holds(Vec<Weak<Hold>>);
 

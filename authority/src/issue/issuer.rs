@@ -107,7 +107,7 @@ pub(crate) enum Party {
     Stranger,
 }
 
-/// Everything needed to answer requests.
+/// Answers customers' requests, and holds everything that is needed for that.
 pub(crate) struct Issuer {
     setup: Setup,
     memory: Memory,
@@ -120,7 +120,8 @@ pub(crate) struct Issuer {
     bulk: Arc<Fair<Party>>,
     /// Each turn lets one change wait for the controller.
     changes: Arc<Fair<Party>>,
-    /// Each turn lets one request for proofs read the tiles. Strangers may ask for those, so they never count as bulk work.
+    /// Each turn lets one request for proofs read the tiles. Unauthenticated callers may ask for proofs, so those never
+    /// count as bulk work.
     proofs: Arc<Fair<Party>>,
 }
 
@@ -132,6 +133,7 @@ impl Issuer {
         for one in burnt {
             recall(replay, one);
         }
+
         let issued = counter(
             "dta_issued_total",
             "Shares and single permits that were issued.",
@@ -140,6 +142,7 @@ impl Issuer {
         for call in [Call::ClientShare, Call::ServerShare, Call::TimePermits] {
             issued.with_label_values(&[call.operation()]);
         }
+
         Self {
             setup,
             memory,
@@ -166,10 +169,12 @@ impl Issuer {
             Ok(call) => call,
             Err(problem) => return self.refuse_unsigned(&problem).map(Either::Left),
         };
+
         let (mut head, body) = request.into_parts();
         let id = head.headers.remove(REQUEST_ID);
         let span = id.map_or_else(Span::none, |id| request_span(&id));
         let is_head = head.method == Method::HEAD;
+
         let reply = self.answer(call, head, body).instrument(span).await;
         if is_head {
             without_body(reply).map(Either::Left)
@@ -208,6 +213,7 @@ impl Issuer {
         if horizon <= now + SKEW_SECONDS || self.log().state() == LogState::ClockFault {
             return Ok(());
         }
+
         let mut all_fit = true;
         self.log()
             .visit_nonces(now.saturating_sub(SKEW_SECONDS), |one| {
@@ -218,6 +224,7 @@ impl Issuer {
         if !all_fit {
             return Err("they do not all fit in the nonce cache".into());
         }
+
         let mut replay = lock(&self.memory.replay);
         if replay.horizon() == horizon {
             replay.rewind(now);
@@ -243,6 +250,7 @@ impl Issuer {
             let detail = format!("{name:?} is not a problem type");
             return Err(Problem::new(ProblemType::Malformed, detail));
         }
+
         self.refusals.add(report);
         Ok(())
     }
@@ -286,14 +294,17 @@ impl Issuer {
             .map_err(|_| {
                 Problem::new(ProblemType::Malformed, "the body did not arrive in time")
             })??;
+
         self.admit(call, &head)?;
         let arrived = arrived(call, &head, &body);
-        // Take a place in any further queue before the request is charged against a rate limit.
+
+        // Reserve room in any further queue before the request is charged against a rate limit.
         let further = match call {
             Call::Revoke | Call::Lift | Call::Split => Some(self.enter_changes(&party)?),
             Call::TimePermits if body.len() > BULK_BODY => Some(self.enter_bulk(&party)?),
             _ => None,
         };
+
         let turn = place.turn().await;
         let rest = self.begin(
             &arrived,
@@ -337,6 +348,7 @@ impl Issuer {
         let request = late_refusal::of_change(&order.request);
         let held = controller.hold_back(&order)?;
         let deadline = Instant::now() + CHANGE_PATIENCE;
+
         if matches!(order.what, What::Lift) {
             // Check before taking a turn, so that a hanging HSM does not delay revocations queued behind this.
             let controller = Arc::clone(&controller);
@@ -349,6 +361,7 @@ impl Issuer {
                 return self.refuse_late(arrived, request, problem).await;
             }
         }
+
         let change = move |controller: &Controller| {
             let outcome = controller.carry_out(&order, deadline);
             drop(held);
@@ -392,7 +405,8 @@ impl Issuer {
         let controller = Arc::clone(&self.setup.controller);
         let turn = tokio::time::timeout_at(deadline.into(), place.turn());
         let turn = turn.await.map_err(|_| controller_is_busy())?;
-        // This work cannot be cancelled, so it keeps its turn and place until it is done.
+
+        // This work cannot be cancelled, so it keeps its turn and its reservation until it is done.
         let work = tokio::task::spawn_blocking(move || {
             let outcome = change(&controller);
             drop(turn);
@@ -405,6 +419,7 @@ impl Issuer {
                 "the change failed with an internal error in the authority",
             )
         })?;
+
         match outcome {
             Ok(body) => self.sign_now(arrived, Draft::answer(body)),
             Err(problem) => self.refuse_late(arrived, request, problem).await,
@@ -420,7 +435,7 @@ impl Issuer {
         self.changes.enter(party.clone(), 1).map_err(overloaded)
     }
 
-    /// Takes a place in the queue for bulk work.
+    /// Reserves room in the queue for bulk work.
     fn enter_bulk(&self, party: &Party) -> Result<Place<Party>, Problem> {
         self.bulk.enter(party.clone(), 1).map_err(overloaded)
     }
@@ -435,6 +450,7 @@ impl Issuer {
             };
             self.vault().with(find).ok()?
         };
+
         let parts = request_parts(head);
         let party = match call.claim(&parts) {
             Claim::Ticket(_) | Claim::StrayTicket => claimed_ticket_keyid(&parts)
@@ -506,6 +522,7 @@ impl Issuer {
             _ => None,
         };
         let issued = count.map(|count| (self.issued.with_label_values(&[event.name()]), count));
+
         let more_follow = self.requests.has_others();
         self.log()
             .append_among(event, more_follow, patience)
@@ -529,12 +546,14 @@ impl Issuer {
             place,
             further,
         } = places;
+
         self.vault().with(|keyring| {
             let Decided { decision, standing } =
                 decide(arrived, &self.setup.names, keyring, &self.memory);
             if let Decision::Refused(problem, _) | Decision::Limited(problem) = &decision {
                 self.meters.refused(Some(arrived.call), problem);
             }
+
             let draft = match decision {
                 Decision::Unproven(problem) | Decision::Failed(problem) => return Err(problem),
                 Decision::Refused(problem, event) => Draft::refusal(&problem, Some(event)),
@@ -571,18 +590,21 @@ impl Issuer {
                     return Ok(holding(place, self.give(*order, line, arrived, standing)));
                 }
             };
+
             let draft = draft.with_standing(standing);
             let (reply, event) = draft.sign(arrived, &checkpoint, &keyring.response.key)?;
+
             let durable = event.map(|event| {
                 self.ledger().count(&event, arrived.now);
                 let patience = match place.held_by_its_party() {
                     CROWD.. => PATIENCE_IN_A_CROWD,
-                    // The entries that it would wait for are a flood's.
+                    // This entry would wait only for the entries of another party's flood.
                     1 if place.is_beside_a_backlog() => Duration::ZERO,
                     _ => audit::PATIENCE,
                 };
                 self.record(event, patience)
             });
+
             Ok(holding(place, async move {
                 if let Some(durable) = durable {
                     durable.await.map_err(audit_unavailable)?;
@@ -609,6 +631,7 @@ impl Issuer {
             time: arrived.now,
             customer,
         });
+
         if let Some(caller) = caller {
             caller.complete(&mut introduction);
             introduction.log_began = self.setup.identification.log_began.clone();
@@ -617,7 +640,8 @@ impl Issuer {
     }
 }
 
-/// Tells a client's request for the response key from a monitor's probe. The key is public, so this guards nothing.
+/// Distinguishes a client's request for the response key from a monitor's probe. The key is public, so this guards
+/// nothing.
 ///
 /// Clients sign the request, or at least name the authority. Up to 0.6.0 they sent only `Host`, which the proxy removes.
 fn is_from_a_client(head: &Parts) -> bool {
@@ -654,18 +678,18 @@ fn arrived<'a>(call: Call, head: &'a Parts, body: &'a [u8]) -> Arrived<'a> {
 /// The result of appending an entry.
 pub(crate) type Appended = Result<Receipt, AppendError>;
 
-/// A request's places in the queues.
+/// A request's reservations in the queues.
 struct Places {
     party: Party,
     place: Place<Party>,
-    /// A place in the queue for changes or bulk work, if the call is known in advance to need one.
+    /// A reservation in the queue for changes or bulk work, if the call is known in advance to need one.
     further: Option<Place<Party>>,
 }
 
 /// The work that remains once a request is decided.
 type Rest<'a> = BoxFuture<'a, Result<Response<ReplyBody>, Problem>>;
 
-/// Keeps `place` taken until `work` is done.
+/// Keeps `reservation` until `work` is done.
 fn holding<'a, T>(
     place: Place<Party>,
     work: impl Future<Output = T> + Send + 'a,

@@ -70,11 +70,13 @@ impl Issuer {
         problem: &Problem,
     ) -> Result<(), Problem> {
         self.meters.refused(Some(call), problem);
+
         let customer = request.customer.parse();
         if !customer.is_ok_and(|customer| self.logs_refusal(&customer)) {
             self.refusals.count(problem.kind());
             return Ok(());
         }
+
         let event = Event::Refused {
             request,
             op: call.operation().to_owned(),
@@ -93,6 +95,7 @@ impl Issuer {
             moment: Instant::now(),
             ..*arrived
         };
+
         let checkpoint = self.log().last_checkpoint();
         let sign = |keyring: &Keyring| draft.sign(&arrived, &checkpoint, &keyring.response.key);
         self.vault().with(sign)?.map(|(reply, _)| reply)

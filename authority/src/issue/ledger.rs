@@ -6,7 +6,7 @@
 //! entry. A log that replaces a lost one has no earlier permits, so any device may then hold permits as far ahead as
 //! any policy allows.
 //!
-//! The ledger tracks up to a million devices per customer and four million in total, about 200 MB. No customer takes
+//! The tracker follows up to a million devices per customer and four million in total, about 200 MB. No customer takes
 //! more than is still free. For further devices it keeps only the last day for which any of them got a permit. That day
 //! may be too late for a given device, but never too early.
 
@@ -51,7 +51,7 @@ struct Book {
     devices: BTreeMap<String, Devices>,
     /// For days before this one, any device may have a permit that this log does not record.
     unknown_before: u32,
-    /// The day up to which `until` was cleared.
+    /// The day on which expired records were last dropped.
     cleared: u32,
     /// The last day for which an unsigned entry records a permit, by customer and device. A crash leaves only a few.
     rumours: BTreeMap<String, HashMap<Mark, u32>>,
@@ -136,10 +136,12 @@ impl Ledger {
             Weight::Signed => entry.wall().unix_seconds(),
             Weight::Unsigned => entry.time.unix_seconds().min(now),
         };
+
         // Entries this old no longer matter for counts or permits.
         if written + u64::from(KEPT_DAYS) * DAY < now {
             return;
         }
+
         // No policy allows permits further ahead.
         let furthest = day(written).saturating_add(u32::from(MAX_DAYS));
         let mut more = Counts::default();
@@ -179,6 +181,7 @@ impl Ledger {
             }
             _ => return,
         }
+
         if let Some(customer) = entry.customer() {
             let key = entry.key().filter(|_| more.refused == 0);
             lock(&self.0).count(customer, key, more, written);
@@ -204,6 +207,7 @@ impl Ledger {
             };
             tags.iter().filter_map(of).max()
         });
+
         let after = last.map_or(0, |last| last + 1);
         after.max(book.unknown_before).max(day(now))
     }
@@ -268,6 +272,7 @@ impl Book {
         if last < today {
             return;
         }
+
         let (most, devices) = (self.most, of_customer(&mut self.devices, customer));
         for tag in tags {
             let held = devices.until.len();
@@ -297,12 +302,14 @@ impl Book {
         if let Some(key) = key {
             *of_customer(of_customer(&mut self.last_issued, customer), key) = at;
         }
+
         let days = of_customer(&mut self.counts, customer);
         let counts = days.entry(day(at)).or_default();
         counts.client_shares += more.client_shares;
         counts.server_shares += more.server_shares;
         counts.time_permits += more.time_permits;
         counts.refused += more.refused;
+
         while days.len() > KEPT_DAYS as usize {
             days.pop_first();
         }
@@ -313,12 +320,14 @@ impl Book {
         if self.cleared >= today {
             return;
         }
+
         self.cleared = today;
         for devices in self.devices.values_mut() {
             devices.until.retain(|_, last| *last >= today);
             devices.until.shrink_to_fit();
             devices.others_until = devices.others_until.filter(|last| *last >= today);
         }
+
         let counts =
             |devices: &Devices| !devices.until.is_empty() || devices.others_until.is_some();
         self.devices.retain(|_, devices| counts(devices));
@@ -351,6 +360,7 @@ impl<'a> Promise<'a> {
         else {
             return None;
         };
+
         Some(Self {
             customer: &request.customer,
             identities,

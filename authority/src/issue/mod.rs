@@ -1,4 +1,4 @@
-//! One customer's request. `issuer` admits it, `decide` checks it, `points` and `permits` compute, and `reply` signs.
+//! One customer's request. `issuer` admits it, `decide` checks it, `shares` and `permits` compute, and `reply` signs.
 
 mod bulk;
 pub(crate) mod decide;

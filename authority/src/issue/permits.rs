@@ -80,6 +80,7 @@ impl PermitOrder {
         }
         self.check_policy(&caller.customer.policy, now)?;
         let master = caller.master(Some(self.version))?;
+
         let (mut tags, mut revoked) = (Vec::new(), Vec::new());
         for hex in self.request.identities_of(number) {
             let marks = self
@@ -94,6 +95,7 @@ impl PermitOrder {
                 &self.request,
             )?);
         }
+
         let issuance = Issuance {
             authority_id: &self.authority_id,
             master,
@@ -115,6 +117,7 @@ impl PermitOrder {
             let detail = "the customer's policy now requires permits to be sealed";
             return Err(Problem::new(ProblemType::RecipientRequired, detail));
         }
+
         window::check_now(now, policy, &self.request)
     }
 

@@ -17,7 +17,7 @@ use crate::unlock::keyring::{Master, identity};
 
 /// A reply to send once its event is durable.
 pub(crate) struct Issued {
-    /// The reply's body, sealed if a recipient was named.
+    /// The reply's body, encrypted if a recipient was named.
     pub(crate) body: Zeroizing<Vec<u8>>,
     pub(crate) event: Event,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Issuance<'a> {
     /// The version of the proof, if the request asks for one.
     pub(crate) proof_version: ProofVersion,
     pub(crate) logged: LoggedRequest,
-    /// What a sealed reply is bound to.
+    /// What an encrypted reply is bound to.
     pub(crate) context: ReplyContext,
 }
 
@@ -48,6 +48,7 @@ impl Issuance<'_> {
             }
             false => (secret.client_share(point), None),
         };
+
         let reply = ClientShareReply {
             share: ShareHex::from_bytes(share.encode(encoding(request.encoding)).as_slice()),
             key: self.master.info.key,
@@ -57,6 +58,7 @@ impl Issuance<'_> {
             blind: blind()?,
         };
         let body = self.sealed(request.recipient.as_ref(), reply.to_json())?;
+
         let event = Event::ClientShare {
             request: self.logged,
             identity: tag,
@@ -75,6 +77,7 @@ impl Issuance<'_> {
             blind: blind()?,
         };
         let body = self.sealed(request.recipient.as_ref(), reply.to_json())?;
+
         let event = Event::ServerShare {
             request: self.logged,
         };
@@ -99,12 +102,14 @@ impl Issuance<'_> {
             .iter()
             .map(|(id, day)| PermitPoint::hash(suite, Day::new(day.day_number()), &identity(*id)))
             .collect();
+
         let secret = self.master.secret.open();
         let (shares, proof) = match request.proof && !asked.is_empty() {
             true => self
                 .proven(|version, context| secret.proven_time_permits(&points, version, context))?,
             false => (secret.time_permits(&points), None),
         };
+
         let encoding = encoding(request.encoding);
         let permits = asked
             .iter()
@@ -141,7 +146,7 @@ impl Issuance<'_> {
         Ok(Issued { body, event })
     }
 
-    /// The body to send, sealed for this request if it names a recipient.
+    /// The body to send, encrypted for this request if it names a recipient.
     fn sealed(
         &self,
         recipient: Option<&RecipientHex>,
@@ -176,7 +181,7 @@ fn encoding(wanted: Option<Encoding>) -> mpin::Encoding {
     }
 }
 
-/// Random bytes, so that nobody can use the digest of an unsealed reply to guess its content.
+/// Random bytes, so that nobody can use the digest of an unencrypted reply to guess its content.
 fn blind() -> Result<Blind, Problem> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| internal(&error))?;

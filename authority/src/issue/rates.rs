@@ -93,6 +93,7 @@ impl Rates {
                 format!("{tokens} requested at once; this customer's rate limit allows {burst}");
             return Err((Problem::new(ProblemType::TooLarge, detail), None));
         }
+
         self.with(customer, meter, (fill, burst), now, |bucket| {
             let taken = bucket.take(tokens);
             let missing = if taken {
@@ -109,6 +110,7 @@ impl Rates {
             if taken {
                 return Ok(standing);
             }
+
             let detail = format!(
                 "{meter}: the limit is {} a minute and {burst} at once; {} are left now",
                 rate.per_minute(),
@@ -140,6 +142,7 @@ impl Rates {
         if !buckets.contains_key(customer) {
             buckets.insert(customer.clone(), HashMap::new());
         }
+
         let of = buckets.get_mut(customer).expect("it was just made");
         let bucket = of.entry(meter).or_insert(Bucket {
             content: burst * TOKEN,
@@ -157,6 +160,7 @@ impl Standing {
         let (name, rate) = (self.meter, self.rate);
         let window = u64::from(rate.burst()) * 60;
         let window = window.div_ceil(u64::from(rate.per_minute()));
+
         [
             (
                 "ratelimit-policy",
@@ -184,6 +188,7 @@ impl Bucket {
         let since = now.saturating_duration_since(self.at).as_millis();
         let since = u64::try_from(since).unwrap_or(u64::MAX);
         self.at += Duration::from_millis(since);
+
         let content = self
             .content
             .saturating_add(per_minute.saturating_mul(since));

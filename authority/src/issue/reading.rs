@@ -27,7 +27,7 @@ pub(crate) enum Reading {
 }
 
 impl Issuer {
-    /// Reads the log when the turn of `place` comes, and signs the result.
+    /// Reads the log when the turn of `reservation` comes, and signs the result.
     pub(crate) async fn read(
         self: &Arc<Self>,
         arrived: &Arrived<'_>,
@@ -35,7 +35,8 @@ impl Issuer {
         place: Place<Party>,
     ) -> Result<Reply, Problem> {
         let (issuer, turn) = (Arc::clone(self), place.turn().await);
-        // This work cannot be cancelled, so it keeps its turn and place until it is done.
+
+        // This work cannot be cancelled, so it keeps its turn and its reservation until it is done.
         let work = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             match reading {
@@ -45,6 +46,7 @@ impl Issuer {
                 }
             }
         });
+
         let body = work.await.map_err(|panic| {
             tracing::error!(%panic, "a request failed with an internal error");
             Problem::new(ProblemType::Internal, "the log could not be read")
@@ -69,11 +71,13 @@ fn page(log: &Log, customer: &CustomerId, query: PageQuery) -> Result<LogPage, P
     let mut excerpt = log.excerpt();
     let (mut entries, mut days) = (Vec::new(), BTreeMap::new());
     let (mut time, mut length) = (None, 0);
+
     let visit = |entry: &Entry<'_>| {
         time = Some(entry.time);
         if entry.customer() != Some(customer.as_str()) {
             return ControlFlow::Continue(());
         }
+
         let counts = match (entry.event, entry.permits()) {
             ("refused", _) => (0, 1),
             ("time-permits", Some(all)) => (all.identities() as u64 * u64::from(all.days), 0),
@@ -86,16 +90,19 @@ fn page(log: &Log, customer: &CustomerId, query: PageQuery) -> Result<LogPage, P
                 };
             }
         };
+
         let sums: &mut (u64, u64) = days.entry(entry.time.unix_seconds() / 86_400).or_default();
         *sums = (sums.0 + counts.0, sums.1 + counts.1);
         ControlFlow::Continue(())
     };
+
     let range = query.from..query.to.unwrap_or(u64::MAX);
     let read = excerpt.read(range, BYTES_READ, visit).map_err(|error| {
         warn_of(&error);
         let detail = "a tile of the audit log cannot be read at the moment";
         Problem::new(ProblemType::AuditUnavailable, detail)
     })?;
+
     let count = |(day, (permits, refused)): (u64, (u64, u64))| {
         Some(DayCount {
             day: PermitDate::from_unix_seconds(day * 86_400)?,

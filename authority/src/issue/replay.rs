@@ -97,6 +97,7 @@ impl Seen {
             self.uses += 1;
             return Burn::Repeated;
         }
+
         match std::mem::replace(&mut self.refused, true) {
             false => Burn::Replayed,
             true => Burn::ReplayedAgain,
@@ -115,12 +116,14 @@ impl ReplayCache {
         if deadline < self.forgotten_before {
             return Burn::Late;
         }
+
         let mark = mark(once.keyid, once.nonce);
         let number = self.number(once.customer);
         let held = &mut self.held[number as usize];
         let free = self.capacity.saturating_sub(self.burnt.len());
         // Nonces reloaded at startup may use all free space.
         let full = free == 0 || (number > 0 && *held >= free);
+
         match self.burnt.entry(mark) {
             Entry::Occupied(mut seen) => seen.get_mut().again(once.ticket),
             Entry::Vacant(_) if full => Burn::Full,
@@ -151,7 +154,7 @@ impl ReplayCache {
         burnt != Burn::Full
     }
 
-    /// Accepts deadlines from `now` onwards again. Recall every used nonce with such a deadline first.
+    /// Accepts deadlines from `now` onwards again. Restore every used nonce with such a deadline first.
     pub(crate) fn rewind(&mut self, now: u64) {
         self.forgotten_before = now;
     }
@@ -175,6 +178,7 @@ impl ReplayCache {
         if let Some(number) = self.numbers.get(customer) {
             return *number;
         }
+
         let number = u32::try_from(self.held.len()).expect("the number of customers fits in a u32");
         self.numbers.insert(customer.to_owned(), number);
         self.held.push(0);
@@ -188,6 +192,7 @@ fn mark(keyid: &str, nonce: &str) -> Mark {
         .chain_update(b"\n")
         .chain_update(nonce)
         .finalize();
+
     let mut mark = Mark::default();
     mark.copy_from_slice(&digest[..16]);
     mark

@@ -120,10 +120,12 @@ impl Draft {
             tracing::error!(%error, "could not sign a reply");
             Problem::new(ProblemType::Internal, "the reply could not be signed")
         })?;
+
         // Wiped when the last reference to the body is dropped.
         let mut reply = Response::new(Full::new(Bytes::from_owner(self.body)));
         *reply.status_mut() =
             StatusCode::from_u16(self.status).expect("every status here is one of HTTP's own");
+
         let headers = reply.headers_mut();
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         if let Some(seconds) = self.retry_after {
@@ -134,6 +136,7 @@ impl Draft {
             let value = HeaderValue::try_from(value).expect("signature fields are visible ASCII");
             headers.insert(HeaderName::from_static(name), value);
         }
+
         Ok((reply, self.event))
     }
 }

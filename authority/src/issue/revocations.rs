@@ -92,9 +92,11 @@ impl Case<'_> {
         self.require_role(&[Role::Revoke])?;
         let request = RevokeRequest::parse(self.arrived.body)?;
         self.charge(Meter::Revocations, 1)?;
+
         let today = PermitDate::from_unix_seconds(self.arrived.now)
             .expect("a clock that verified a signature is within the calendar");
         let from = request.from.unwrap_or(today);
+
         let revocations = &self.keyring.revocations;
         let customer = &self.caller.customer.id;
         let known = revocations.get(customer, request.identity.as_bytes());
@@ -108,6 +110,7 @@ impl Case<'_> {
                 held: revocations.count_of(customer),
             }));
         }
+
         let order = self.order(request.identity, What::Revoke(from));
         Ok(Decision::Change(Box::new(order)))
     }
@@ -117,6 +120,7 @@ impl Case<'_> {
         self.require_role(&[Role::Lift])?;
         let request = LiftRequest::parse(self.arrived.body)?;
         self.charge(Meter::Revocations, 1)?;
+
         let order = self.order(request.identity, What::Lift);
         let names = [
             *request.identity.as_bytes(),
@@ -129,6 +133,7 @@ impl Case<'_> {
         if !names.iter().any(is_revoked) {
             return Err(not_revoked());
         }
+
         Ok(Decision::Change(Box::new(order)))
     }
 
@@ -137,6 +142,7 @@ impl Case<'_> {
         self.require_role(&[Role::Revoke, Role::Lift])?;
         let query = RevocationQuery::parse(self.arrived.head.uri.query())?;
         self.charge(Meter::Revocations, 1)?;
+
         let from = (&self.keyring.revocations, &self.caller.customer.id);
         let mut list = page(from, query.after, MAX_REVOCATIONS)?;
         for info in &mut list.revocations {
@@ -190,6 +196,7 @@ fn page(
         !restored_revocations::is_carried(identity, revocation)
     };
     let total = revocations.of(customer, None).filter(is_named).count();
+
     let mut found = revocations.of(customer, after.as_ref()).filter(is_named);
     let page = found.by_ref().take(most).map(|(identity, revocation)| {
         Ok(RevocationInfo {
@@ -201,6 +208,7 @@ fn page(
     });
     let page = page.collect::<Result<Vec<_>, Problem>>()?;
     let more = found.next().is_some();
+
     Ok(RevocationList {
         total: total as u64,
         unnamed: (revocations.count_of(customer) - total) as u64,

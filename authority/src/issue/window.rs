@@ -26,6 +26,7 @@ fn check(today: PermitDate, allowed: u32, from: PermitDate, days: u32) -> Result
     if fits {
         return Ok(());
     }
+
     let detail = if last == today {
         format!("permits are available for {today} (UTC) only")
     } else {

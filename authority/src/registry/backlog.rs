@@ -8,7 +8,7 @@ use wire::Problem;
 use crate::controller::Controller;
 use crate::problems::audit_unavailable;
 
-/// The events are logged in order, once each.
+/// Events that wait to be logged, in order and once each.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     events: VecDeque<Event>,
@@ -43,6 +43,7 @@ impl Controller {
                 Some(handed) => handed,
                 None => (self.shared.log.hand_over(event)).map_err(audit_unavailable)?,
             };
+
             match handed.wait() {
                 Err(error @ AppendError::TimedOut { .. }) => {
                     backlog.handed = Some(handed);
@@ -50,6 +51,7 @@ impl Controller {
                 }
                 outcome => outcome.map_err(audit_unavailable)?,
             };
+
             self.note_logged(event);
             backlog.events.pop_front();
         }

@@ -70,12 +70,14 @@ impl Controller {
     ) -> Result<Answer, Problem> {
         controller.phase.unlocked()?;
         self.settle(controller)?;
+
         let author = |name: &str| -> Result<Author, Problem> {
             Ok(Author {
                 customer: customer_id(name)?,
                 operator: Some(operator),
             })
         };
+
         let done = match op {
             Op::CustomerList {} => self.list(controller),
             Op::CustomerShow { name } => self.show(controller, &customer_id(&name)?),
@@ -112,6 +114,7 @@ impl Controller {
             Op::KeyRevoke { name, keyid } => self.revoke_key(controller, &author(&name)?, &keyid),
             _ => Err(Problem::new(ProblemType::NotFound, "unknown operation")),
         };
+
         done.map_err(|problem| match controller.unlogged.is_empty() {
             true => problem,
             false => made_and_not_logged(&problem),
@@ -138,6 +141,7 @@ impl Controller {
             let registry = keyring.registry();
             let unknown = || ChangeError::UnknownCustomer { id: id.clone() };
             let customer = registry.customer(id).ok_or_else(|| problem(unknown()))?;
+
             let policy = Some(customer.policy.clone());
             let day = |(day, counts): (PermitDate, Counts)| DayReport {
                 day,
@@ -167,6 +171,7 @@ impl Controller {
         keys: Vec<NewSigningKey>,
     ) -> Result<Answer, Problem> {
         allowed(controller.state.chain().current(), suite)?;
+
         let suite = mpin_suite(suite);
         let new = NewCustomer {
             id: author.customer.clone(),
@@ -179,11 +184,13 @@ impl Controller {
             signing_keys: keys.clone(),
             now: now()?,
         };
+
         let sealing_key = &controller.phase.unlocked()?.key;
         let change = controller
             .state
             .add_customer(sealing_key, new)
             .map_err(problem)?;
+
         let said = author.change(&change);
         let NewMasterKey {
             secret,
@@ -197,6 +204,7 @@ impl Controller {
             &master,
             None,
         ));
+
         self.log_change(controller, events)?;
         self.serve(change.registry, Some((master, secret)))?;
         self.show(controller, &author.customer)
@@ -213,6 +221,7 @@ impl Controller {
             .state
             .set_status(sealing_key, &author.customer, status)
             .map_err(problem)?;
+
         let said = author.change(&change);
         match status {
             CustomerStatus::Active => {
@@ -227,6 +236,7 @@ impl Controller {
                 )?;
             }
         }
+
         self.show(controller, &author.customer)
     }
 
@@ -242,6 +252,7 @@ impl Controller {
                 Some("`dta customer show` lists the key ids"),
             )
         })?;
+
         let owner = self.shared.vault.with(|keyring| {
             keyring
                 .registry()
@@ -252,11 +263,13 @@ impl Controller {
             let detail = format!("customer {} has no signing key {keyid}", author.customer);
             return Err(Problem::new(ProblemType::NotFound, detail));
         }
+
         let sealing_key = &controller.phase.unlocked()?.key;
         let change = controller
             .state
             .revoke_signing_key(sealing_key, &keyid, now()?)
             .map_err(problem)?;
+
         let change_said = author.change(&change);
         let event = Event::KeyRevoked {
             change: change_said,
@@ -287,12 +300,14 @@ impl Controller {
             return Ok(());
         }
         self.log_rest(controller)?;
+
         let key = &controller.phase.unlocked()?.key;
         let registry = controller.state.unlock(key).map_err(state_problem)?;
         let revocations = controller.state.revocations(key).map_err(state_problem)?;
         self.shared
             .vault
             .change(|keyring| keyring.revocations = revocations)?;
+
         let missing = self.shared.vault.with(|keyring| {
             registry
                 .master_keys()
@@ -308,6 +323,7 @@ impl Controller {
             }
             None => None,
         };
+
         self.serve(registry, master)
     }
 
@@ -343,6 +359,7 @@ impl Controller {
                 format!("a registered key is invalid: {error}"),
             )
         })?;
+
         self.publish();
         Ok(())
     }
@@ -360,6 +377,7 @@ impl Controller {
             public_authority: &self.shared.public_authority,
             customer: customer.id.as_str(),
         };
+
         CustomerReport {
             name: customer.id.to_string(),
             status: describe_status(customer.status),
@@ -373,7 +391,7 @@ impl Controller {
             issued: Vec::new(),
             last_issued: None,
             log_replaced: None,
-            // Only a split pins a part, together with its group.
+            // Only a split pins a threshold share, together with its group.
             customer_toml: here
                 .customer_toml(masters().filter(|key| key.is_served() && key.part.is_none())),
         }
@@ -394,16 +412,19 @@ impl Controller {
             let customer = customer.ok_or_else(|| problem(unknown()))?;
             Ok::<_, Problem>(customer.policy.clone())
         })??;
+
         for suite in &policy.suites {
             if !before.allows_suite(*suite) {
                 allowed(controller.state.chain().current(), describe_suite(*suite))?;
             }
         }
+
         let key = &controller.phase.unlocked()?.key;
         let change = controller
             .state
             .set_policy(key, &author.customer, policy.clone())
             .map_err(problem)?;
+
         let canonical = base::json::canonical(&policy);
         let event = Event::PolicyChanged {
             change: author.change(&change),
@@ -411,6 +432,8 @@ impl Controller {
             before: Some(serde_json::json!(before)),
             after: Some(serde_json::json!(policy)),
         };
+
+        // Until the change is logged, only what both policies allow is served.
         let narrow = before.meet(&policy);
         let narrowed = change.registry.with_policy(&author.customer, narrow);
         self.restrict(controller, narrowed, vec![event])?;
@@ -506,6 +529,7 @@ fn new_signing_key(pem: &str, roles: &[Role]) -> Result<NewSigningKey, Problem> 
         let detail = format!("invalid public key: {error}");
         with_remedy(Problem::new(ProblemType::Malformed, detail), error.remedy())
     })?;
+
     let roles = if roles.is_empty() {
         &USUAL_ROLES
     } else {
@@ -534,6 +558,7 @@ pub(crate) fn allowed(manifest: &Manifest, suite: Suite) -> Result<(), Problem> 
     if manifest.allows_suite(suite.as_str()) {
         return Ok(());
     }
+
     let names: Vec<_> = manifest.suites.iter().flatten().map(Name::as_str).collect();
     let detail = format!(
         "this D-TA's manifest does not allow suite {suite}; it allows: {}",

@@ -23,6 +23,7 @@ impl Controller {
     ) -> Result<BackupReply, Problem> {
         controller.phase.unlocked()?;
         self.settle(controller)?;
+
         let key = &controller.phase.unlocked()?.key;
         let checkpoint = self.shared.log.last_checkpoint();
         let facts = BackupFacts {
@@ -36,6 +37,7 @@ impl Controller {
             .state
             .backup(key, facts, |bytes| token.sign(bytes))
             .map_err(not_made)?;
+
         self.log(Event::BackupMade {
             backup: Hex(backup.sha256()),
             size: backup.to_bytes().len() as u64,
@@ -46,8 +48,8 @@ impl Controller {
         reply(&backup)
     }
 
-    /// Exports the log key to an operator. It decrypts nothing, but lets an auditor test identities against the log.
-    /// It is sealed to the requesting command, so no socket buffer on either side holds it in the clear.
+    /// Exports the log key to an operator. That key decrypts nothing, but lets an auditor test identities against the
+    /// log. It is encrypted to the requesting command, so no socket buffer on either side holds it in the clear.
     pub(crate) fn export_log_key(
         &self,
         controller: &mut ControllerState,
@@ -56,10 +58,12 @@ impl Controller {
     ) -> Result<SealedReply, Problem> {
         controller.phase.unlocked()?;
         self.settle(controller)?;
+
         let authority = controller.state.chain().authority_id();
         let context = ReplyContext::of_log_key(AuthorityIdHex::from_bytes(*authority.as_bytes()));
         let key = self.shared.vault.with(|open| open.log_key.to_bytes())?;
         let sealed = SealedReply::seal(recipient, &context, key.as_slice())?;
+
         self.log(Event::LogKeyExported { operator })?;
         Ok(sealed)
     }

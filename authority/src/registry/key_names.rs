@@ -39,6 +39,7 @@ impl KeyNames {
                 .map_err(unusable)?,
             false => Highest::new(),
         };
+
         Ok(Self {
             path,
             named: kept.clone(),

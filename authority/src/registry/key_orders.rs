@@ -1,9 +1,9 @@
 //! Registers further signing keys for a customer. The customer or the approvers must authorise each; an operator alone
 //! cannot.
 //!
-//! An order (`wire::key_order`) names the key, the customer, the D-TA and the roles. If one of the customer's keys
-//! signs it, it can grant only that key's roles. If as many approvers sign it as the plan requires, it can grant any
-//! role. The approvers come from the plan of the last founding, recovery or reshare. The operator supplies that plan
+//! A [`KeyOrder`] names the key, the customer, the D-TA and the roles. If one of the customer's keys signs the request,
+//! it can grant only that key's roles. If as many approvers sign it as the plan requires, it can grant any role. The
+//! approvers come from the plan of the latest initial ceremony, recovery or reshare. The operator supplies that plan
 //! and its transcript, and the authority checks them against the audit log.
 
 use audit::Event;
@@ -23,12 +23,12 @@ use crate::controller::{Controller, ControllerState, now};
 use crate::hsm::token::with_remedy;
 use crate::problems::problem;
 
-/// The remedy for an order that nobody authorised.
+/// The remedy for a key request that nobody authorised.
 const HOW: &str = "either the customer signs an order with `dta request sign-key`, and you pass it with --signed-by; \
  or write an order with `dta customer key order`, have approvers run `dta ceremony approve` on it, and pass each \
  approval with --approval";
 
-/// Who authorised a key.
+/// A key request, and who authorised it.
 struct Word {
     order: KeyOrder,
     signed_by: Option<String>,
@@ -36,7 +36,7 @@ struct Word {
 }
 
 impl Controller {
-    /// Registers the key that an order names.
+    /// Registers the key that a request names.
     pub(crate) fn add_key(
         &self,
         controller: &mut ControllerState,
@@ -49,6 +49,7 @@ impl Controller {
             None => self.signed(author, text, now)?,
             Some(approval) => self.approved(text, approval)?,
         };
+
         let order = &word.order;
         check_place(
             controller.state.chain().authority_id().as_bytes(),
@@ -57,12 +58,14 @@ impl Controller {
         )?;
         let checked = order.check_time(now.unix_seconds());
         checked.map_err(|error| order_problem(&error))?;
+
         let key = ordered_key(order)?;
         let sealing_key = &controller.phase.unlocked()?.key;
         let change = controller
             .state
             .add_signing_key(sealing_key, &author.customer, key.clone(), now)
             .map_err(problem)?;
+
         let event = Event::KeyAdded {
             change: author.change(&change),
             keyid: key.keyid.to_string(),
@@ -74,18 +77,20 @@ impl Controller {
             not_before: order.not_before,
             not_after: order.not_after,
         };
+
         self.log_change(controller, vec![event])?;
         self.serve(change.registry, None)?;
         self.show(controller, &author.customer)
     }
 
-    /// Checks an order that is signed by one of the customer's own keys.
+    /// Checks a key request that is signed by one of the customer's own keys.
     fn signed(&self, author: &Author, text: &str, now: Timestamp) -> Result<Word, Problem> {
         if KeyOrder::parse(text.as_bytes()).is_ok() {
             let detail = "the order is not signed: an additional key needs approvals, or a signature by one of the \
              customer's keys";
             return Err(refused(detail.to_owned(), HOW));
         }
+
         let signed =
             SignedKeyOrder::parse(text.as_bytes()).map_err(|error| order_problem(&error))?;
         let signer = self.shared.vault.with(|keyring| {
@@ -102,12 +107,14 @@ impl Controller {
                 );
                 refused(detail, HOW)
             })?;
+
         match signer.validity(now) {
             KeyValidity::Valid => {}
             KeyValidity::NotYet => return Err(invalid(keyid, "is not valid yet")),
             KeyValidity::Expired => return Err(invalid(keyid, "has expired")),
             KeyValidity::Revoked => return Err(invalid(keyid, "was revoked")),
         }
+
         let public = VerifyingKey::from_raw(&signer.public_key).map_err(malformed)?;
         if !signed.is_signed_by(&public) {
             let detail =
@@ -118,6 +125,7 @@ impl Controller {
                 Some("have it signed again"),
             ));
         }
+
         check_roles(&signed.order, &signer)?;
         Ok(Word {
             order: signed.order,
@@ -136,11 +144,13 @@ impl Controller {
                 remedy,
             ));
         }
+
         let paper = Paper::new(&plan, text.as_bytes());
         let approved = Approved::check_numbered(&paper, &approval.approvals).map_err(|error| {
             let remedy = "have approvers run `dta ceremony approve ORDER --of PLAN`, then pass each file with --approval";
             refused(error.to_string().replacen("the plan", "the order", 1), remedy)
         })?;
+
         let names = approved.approvals().iter();
         let names: Vec<&Name> = names.map(|signed| &signed.approval.name).collect();
         Ok(Word {
@@ -150,13 +160,14 @@ impl Controller {
         })
     }
 
-    /// Returns the operator's plan, if it is the plan of this D-TA's last founding, recovery or reshare.
+    /// Returns the operator's plan, if it is the plan of this D-TA's latest initial ceremony, recovery or reshare.
     fn plan_in_force(&self, approval: &OrderApproval) -> Result<Plan, Problem> {
         let Some(latest) = self.shared.plans.transcript() else {
             let detail = "this D-TA's audit log names no transcript, so its approvers are unknown";
             let remedy = "have one of the customer's keys sign the order; approvals work again after the next reshare";
             return Err(refused(detail.to_owned(), remedy));
         };
+
         let chain = self.shared.status.manifests();
         let held = HeldBy::of_transcript(approval.transcript.as_bytes(), &chain)
             .map_err(|error| malformed(format!("invalid transcript: {error}")))?;
@@ -168,6 +179,7 @@ impl Controller {
             let remedy = "pass the transcript and plan of the last founding, recovery or reshare";
             return Err(refused(detail, remedy));
         }
+
         if !held.is_signed {
             let detail = "the transcript is not signed by a node key of this D-TA".to_owned();
             return Err(refused(
@@ -175,6 +187,7 @@ impl Controller {
                 "pass the exact file that the ceremony wrote",
             ));
         }
+
         // A crash may have lost the entry of a later reshare, which may have different approvers.
         if held.set_id != chain.current().unlock.set_id() {
             let detail = "the transcript is from before the last reshare".to_owned();
@@ -183,6 +196,7 @@ impl Controller {
                 "have one of the customer's keys sign the order",
             ));
         }
+
         let plan = plan::check(&approval.plan).map_err(malformed)?;
         if *plan.hash.as_bytes() != held.plan.0 {
             let detail = format!(
@@ -198,7 +212,7 @@ impl Controller {
     }
 }
 
-/// Checks that the order is for this D-TA and this customer.
+/// Checks that the request is for this D-TA and this customer.
 fn check_place(here: &[u8; 32], author: &Author, order: &KeyOrder) -> Result<(), Problem> {
     if order.authority.as_bytes() != here {
         let here = hex::encode(here);
@@ -208,6 +222,7 @@ fn check_place(here: &[u8; 32], author: &Author, order: &KeyOrder) -> Result<(),
         );
         return Err(refused(detail, "sign an order for this D-TA"));
     }
+
     if order.customer != author.customer.as_str() {
         let detail = format!(
             "the order is for customer {}, not {}",
@@ -226,6 +241,7 @@ fn check_roles(order: &KeyOrder, signer: &SigningKey) -> Result<(), Problem> {
         Role::Ticket => has(role) || (has(&Role::Enrol) && has(&Role::Permit)),
         _ => has(role),
     };
+
     let roles = order.roles.iter().map(|role| role.as_str().parse());
     let roles = roles.collect::<Result<Vec<Role>, _>>().map_err(malformed)?;
     let beyond: Vec<_> = roles
@@ -236,6 +252,7 @@ fn check_roles(order: &KeyOrder, signer: &SigningKey) -> Result<(), Problem> {
     if beyond.is_empty() {
         return Ok(());
     }
+
     let detail = format!(
         "the order grants the role {}, which its signing key {} does not have",
         beyond.join(", "),
@@ -255,6 +272,7 @@ fn ordered_key(order: &KeyOrder) -> Result<NewSigningKey, Problem> {
         });
         time.transpose()
     };
+
     let roles: Vec<_> = order.roles.iter().copied().collect();
     Ok(NewSigningKey {
         not_before: time(order.not_before)?,

@@ -28,6 +28,7 @@ impl ThisDta<'_> {
             ]);
             keys.insert(master.version.to_string(), pin.into());
         }
+
         let (name, value) = self.node_key(self.node);
         let mut dta = toml::Table::from_iter([
             (
@@ -46,12 +47,14 @@ impl ThisDta<'_> {
             (name.to_owned(), value.into()),
             ("keys".to_owned(), keys.into()),
         ]);
+
         let nodes = self.chain.current().node_keys.iter();
         let others = nodes.filter(|node| node.node != self.node.node);
         let others: Vec<toml::Value> = others.map(|node| self.node_key(node).1.into()).collect();
         if !others.is_empty() {
             dta.insert("more_node_keys".to_owned(), others.into());
         }
+
         toml::Table::from_iter([("dta".to_owned(), toml::Value::Array(vec![dta.into()]))])
             .to_string()
     }

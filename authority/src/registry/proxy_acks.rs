@@ -26,6 +26,7 @@ impl ProxyAcks {
         book.next += 1;
         let id = book.next;
         book.by_proxy.insert(id, 0);
+
         Follower {
             acks: Arc::clone(self),
             id,
@@ -40,6 +41,7 @@ impl ProxyAcks {
             if book.by_proxy.values().all(|seen| *seen >= number) {
                 return true;
             }
+
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return false;

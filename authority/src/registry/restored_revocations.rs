@@ -84,6 +84,7 @@ impl RevocationBook {
                 let Ok(effective) = effective_from.parse() else {
                     return;
                 };
+
                 let whose = whose(&request, &identities);
                 let known = self.kept.get_mut(&whose).or(self.lost.get_mut(&whose));
                 if let Some(known) = known.filter(|_| !weight.is_signed()) {
@@ -93,6 +94,7 @@ impl RevocationBook {
                     known.generation = known.generation.max(generation);
                     return;
                 }
+
                 self.lost.remove(&whose);
                 let logged = Logged {
                     request,
@@ -148,6 +150,7 @@ impl Controller {
         keyring: &mut Keyring,
     ) -> Result<(), Problem> {
         self.log_rest(controller)?;
+
         let mut taken = 0_u64;
         while let Some((whose, logged)) = controller.revocation_book.lost.pop_first() {
             let entered = self.take_over(controller, key, keyring, &logged);
@@ -158,6 +161,7 @@ impl Controller {
             }
             taken += 1;
         }
+
         controller.revocation_book = RevocationBook::default();
         if taken > 0 {
             tracing::warn!(
@@ -183,11 +187,13 @@ impl Controller {
         let Ok(tags) = <[IdentityTag; 3]>::try_from(logged.identities.clone()) else {
             return Ok(());
         };
+
         let name = name(&tags);
         let revocations = &mut keyring.revocations;
         if revocations.get(&customer, &name).is_some() {
             return Ok(());
         }
+
         let asked = logged.asked.parse().ok();
         let revocation = Revocation {
             from: logged.effective.day_number(),
@@ -195,6 +201,7 @@ impl Controller {
             at: logged.at,
             points: tags.map(|tag| mark_of_tag(&tag)),
         };
+
         let step = revocations.step(&customer, name, Some(revocation));
         let made = controller
             .state
@@ -202,6 +209,7 @@ impl Controller {
             .map_err(problem)?;
         revocations.apply(&step);
         revocations.settle(&made);
+
         let event = Event::IdentityRevoked {
             request: logged.request.clone(),
             identities: logged.identities.clone(),

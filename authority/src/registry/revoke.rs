@@ -1,12 +1,12 @@
 //! Revokes identities and lifts revocations, on a customer's signed request.
 //!
-//! An order waits for the controller, because a reshare in progress has a copy of the state that must not go stale. The controller
-//! may itself be waiting for the HSM. The order times out early enough for its sender to hear of the failure. While it
-//! waits, the identity gets no permits.
+//! A request waits for the controller, because a reshare in progress has a copy of the state that must not go stale.
+//! The controller may itself be waiting for the HSM. The request times out early enough for its sender to hear of the
+//! failure. While it waits, the identity gets no permits.
 //!
 //! A revocation first takes effect in memory, atomically with the choice of its day. Later permit requests see it, and
-//! earlier permits are in the ledger. Then it is made durable, logged and answered. Lifting takes effect last. A crash
-//! leaves either the old state or the new one.
+//! earlier permits are in the usage tracker. Then it is made durable, logged and answered. Lifting takes effect last. A
+//! crash leaves either the old state or the new one.
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
@@ -59,7 +59,7 @@ pub(crate) enum What {
 }
 
 impl Controller {
-    /// Blocks permits for the identity until the returned hold is dropped. Does not wait for the controller.
+    /// Blocks permits for the identity until the returned value is dropped. Does not wait for the controller.
     ///
     /// # Errors
     /// `sealed`.
@@ -67,6 +67,7 @@ impl Controller {
         let What::Revoke(from) = order.what else {
             return Ok(None);
         };
+
         let hold = |keyring: &mut Keyring| {
             keyring.holds.add(Hold {
                 customer: order.customer.clone(),
@@ -84,7 +85,7 @@ impl Controller {
         from.day_number().max(free)
     }
 
-    /// Carries out an order if the controller becomes free in time, and returns the identity's new state.
+    /// Revokes or lifts if the controller becomes free in time, and returns the identity's new state.
     ///
     /// # Errors
     /// - `overloaded`: the controller stayed busy.
@@ -115,22 +116,25 @@ impl Controller {
         controller.phase.unlocked()?;
         self.check_files(&mut controller)?;
         in_time(request)?;
+
         if controller.unread {
             let found = read(&controller)?;
             self.serve_revocations(&mut controller, found);
         }
+
         self.settle(&mut controller)?;
         self.still_allowed(request)?;
         Ok(controller)
     }
 
-    /// Waits for a checkpoint over an order that was carried out.
+    /// Waits for a checkpoint over a request that was carried out.
     pub(crate) fn cover_order(&self, order: &Order) -> Result<(), Problem> {
         let checkpointer = &self.shared.checkpointer;
         if let What::Revoke(_) = order.what {
             checkpointer.after_restriction();
             return Ok(());
         }
+
         checkpointer.cover().map_err(|problem| {
             // The cause names paths of this machine, which are not for customers.
             tracing::warn!(%problem, "a revocation was lifted");
@@ -139,7 +143,7 @@ impl Controller {
         })
     }
 
-    /// Repeats the checks, because an operator may have changed something while the order waited for the controller.
+    /// Repeats the checks, because an operator may have changed something while the request waited for the controller.
     fn still_allowed(&self, request: &SignedRequest) -> Result<(), Problem> {
         self.shared.vault.with(|keyring| {
             let keyid = request.keyid.as_str();
@@ -175,12 +179,14 @@ impl Controller {
                 at,
                 points: order.points,
             };
+
             let revocations = &mut keyring.revocations;
             let known = |name| revocations.get(&order.customer, &name).copied();
             let (known, carried) = (
                 known(identity),
                 known(restored_revocations::name_for(order)),
             );
+
             // The earliest date wins. Only lifting a revocation can postpone it.
             let all = [known, carried, Some(new)].into_iter().flatten();
             let now = Revocation {
@@ -191,14 +197,17 @@ impl Controller {
             if known == Some(now) {
                 return (None, now);
             }
+
             let step = revocations.step(&order.customer, identity, Some(now));
             revocations.apply(&step);
             (Some(step), now)
         })?;
+
         let made = match &step {
             Some(step) => Some(self.make_durable(controller, step)?),
             None => None,
         };
+
         let mut info = info(order, &now)?;
         let event = |made: Option<Made>| Event::IdentityRevoked {
             request: order.request.clone(),
@@ -209,10 +218,12 @@ impl Controller {
             roots: made.map(|made| made.roots).unwrap_or_default(),
         };
         self.log_change(controller, vec![event(made)])?;
+
         // If this revocation was recovered from the log under its tag, drop that copy: it is now stored under its
         // identity.
         let carried = restored_revocations::name_for(order);
         self.remove(controller, order, carried, |made| event(Some(made)))?;
+
         // The reported day may be later than the enforced one. An unsigned entry may record a real permit, and the group
         // before a split may have issued one without this D-TA.
         let ledger = &self.shared.ledger;
@@ -235,11 +246,13 @@ impl Controller {
         let key = &controller.phase.unlocked()?.key;
         let before = controller.state.root().ok();
         let made = controller.state.change_revocation(key, step);
+
         // If the authority was locked meanwhile, the next unlock reads the state from the disk.
         let _ = self.shared.vault.change(|keyring| match &made {
             Ok(made) => keyring.revocations.settle(made),
             Err(_) => keyring.revocations.undo(step),
         });
+
         match made {
             Ok(made) => Ok(Made {
                 generation: made.generation,
@@ -269,15 +282,18 @@ impl Controller {
         let mut found = read(controller)?;
         let generation = controller.state.generation().map_err(state_problem)?;
         let root = controller.state.root().map_err(state_problem)?;
+
         let made = step.is_made_in(&found);
         if made && step.lifts() {
             // The effect on permits waits until the change is logged.
             found.undo(step);
         }
         self.serve_revocations(controller, found);
+
         if !made {
             return Err(state_problem(error));
         }
+
         tracing::warn!(%error, generation, "a change reached the disk although its write reported a failure");
         Ok(Made {
             generation,
@@ -305,6 +321,7 @@ impl Controller {
             generation: made.generation,
             roots: made.roots,
         };
+
         let named = self.remove(controller, order, *order.identity.as_bytes(), event)?;
         let carried = self.remove(
             controller,
@@ -312,6 +329,7 @@ impl Controller {
             restored_revocations::name_for(order),
             event,
         )?;
+
         let both = named.into_iter().chain(carried);
         let before = both.min_by_key(|revocation| revocation.from);
         info(order, &before.ok_or_else(not_revoked)?)
@@ -334,6 +352,7 @@ impl Controller {
         let Some((step, before)) = found else {
             return Ok(None);
         };
+
         let made = self.make_durable(controller, &step)?;
         // If logging fails, the controller logs and applies this before the next change.
         self.log_change(controller, vec![event(made)])?;
@@ -348,19 +367,20 @@ fn read(controller: &ControllerState) -> Result<Revocations, Problem> {
     controller.state.revocations(key).map_err(state_problem)
 }
 
-/// The order timed out while waiting for the controller.
+/// The refusal of a request that timed out while waiting for the controller.
 pub(crate) fn controller_is_busy() -> Problem {
     let detail = "other changes are in progress and may be waiting for the HSM; nothing was changed, and permits are \
      no longer held back";
     Problem::new(ProblemType::Overloaded, detail).with_retry_after(2)
 }
 
-/// Refuses an expired order: its sender has given up and may no longer want it.
+/// Refuses an expired request: its sender has given up and may no longer want it.
 fn in_time(request: &SignedRequest) -> Result<(), Problem> {
     let (expires, now) = (request.expires, unix_seconds());
     if now <= expires.saturating_add(SKEW_SECONDS) {
         return Ok(());
     }
+
     let detail =
         format!("`expires` was {expires}, but the request's turn did not come until {now}");
     Err(Problem::new(ProblemType::Expired, detail))

@@ -28,11 +28,13 @@ impl Controller {
         if let Some(next) = suite.or(in_use) {
             allowed(controller.state.chain().current(), next)?;
         }
+
         let suite = suite.map(mpin_suite);
         let change = controller
             .state
             .rotate_master_key(sealing_key, &author.customer, suite, now()?)
             .map_err(problem)?;
+
         let said = author.change(&change);
         let NewMasterKey { secret, key } = change.made;
         let event = master_created(controller.state.chain(), said, &key, Some("rotated"));
@@ -55,6 +57,7 @@ impl Controller {
             true => StateDir::retire_by_force,
             false => StateDir::retire_master_key,
         };
+
         let change = retire(
             &mut controller.state,
             sealing_key,
@@ -63,6 +66,7 @@ impl Controller {
             now()?,
         )
         .map_err(problem)?;
+
         let event = master_retired(author.change(&change), &change.made, None);
         self.restrict(controller, change.registry, vec![event])?;
         self.show(controller, &author.customer)

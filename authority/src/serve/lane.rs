@@ -1,4 +1,5 @@
-//! The authority's end of the [lane](server_support::lane). It trusts a lane no more than any other proxy connection.
+//! The authority's end of the [fast path](server_support::lane). It trusts such a connection no more than any other from a
+//! proxy.
 
 use std::convert::Infallible;
 use std::io;
@@ -18,7 +19,7 @@ use tokio::sync::mpsc::Sender;
 
 use crate::issue::issuer::Issuer;
 
-/// Peeks at a connection's first byte to see whether the proxy wants a lane.
+/// Peeks at a connection's first byte to see whether the proxy wants the fast path.
 pub(crate) async fn is_asked_for(stream: &UnixStream) -> bool {
     let mut first = [0];
     let peek = || Ok(recv(stream, &mut first[..], RecvFlags::PEEK)?.0);
@@ -37,6 +38,7 @@ pub(crate) async fn serve(
         return Ok(());
     };
     let end = end?;
+
     let read = async {
         select(stop, pin!(answer_all(issuer, end.incoming, end.outgoing))).await;
         Ok(())
@@ -45,7 +47,7 @@ pub(crate) async fn serve(
 }
 
 /// Answers requests concurrently. Reads more only while there is room for a reply, and stops at a request that does not
-/// belong on a lane.
+/// belong on the fast path.
 async fn answer_all(
     issuer: &Arc<Issuer>,
     mut requests: Reader<impl AsyncRead + Unpin>,
@@ -57,10 +59,12 @@ async fn answer_all(
         if !is_short(&message.fields, &message.body) {
             return None;
         }
+
         let mut request = Request::post(&message.start[..])
             .body(Full::new(message.body))
             .ok()?;
         *request.headers_mut() = message.fields;
+
         let issuer = Arc::clone(issuer);
         tokio::spawn(async move {
             let (head, body) = issuer.answer_request(request).await.into_parts();

@@ -51,7 +51,7 @@ const MAX_HEADER_BYTES: u32 = 32 * 1024;
 /// A minute's report lists each problem type at most once.
 const REPORT_LIMIT: usize = 4 * 1024;
 
-/// What every connection needs.
+/// Serves the proxies, and holds what each of their connections needs.
 #[derive(Clone)]
 pub(crate) struct Proxies {
     pub(crate) issuer: Arc<Issuer>,
@@ -77,6 +77,7 @@ impl Proxies {
             }
         };
         tokio::join!(local, remote);
+
         if tokio::time::timeout(DRAIN_TIMEOUT, graceful.shutdown())
             .await
             .is_err()
@@ -97,10 +98,12 @@ impl Proxies {
                 stream = socket.accept() => stream,
                 () = self.shutdown.requested() => return,
             };
+
             if let Err(error) = users.admit(&stream) {
                 tracing::warn!(%error, "refused a proxy connection");
                 continue;
             }
+
             if let Some(place) = places.take() {
                 let connection = self.connection(place, None);
                 tokio::spawn(connection.run_local(stream, graceful.watcher()));
@@ -108,7 +111,7 @@ impl Proxies {
         }
     }
 
-    /// A connection that occupies `place` and ends at `until`.
+    /// A connection that occupies one slot and ends at `until`.
     pub(crate) fn connection(
         &self,
         place: OwnedSemaphorePermit,
@@ -124,7 +127,7 @@ impl Proxies {
     }
 }
 
-/// Places for connections of one kind.
+/// Limits the number of connections of one kind, local or remote.
 pub(crate) struct Places(Arc<Semaphore>);
 
 impl Places {
@@ -132,7 +135,7 @@ impl Places {
         Self(Arc::new(Semaphore::new(MAX_CONNECTIONS)))
     }
 
-    /// Takes a place, if one is free.
+    /// Takes a slot, if one is free.
     pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
         let place = Arc::clone(&self.0).try_acquire_owned().ok();
         if place.is_none() {
@@ -157,11 +160,12 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Serves a lane or HTTP/2, whichever the proxy begins with.
+    /// Serves the fast path or HTTP/2, whichever the proxy begins with.
     async fn run_local(self, stream: UnixStream, watcher: Watcher) {
         let Proxies {
             issuer, shutdown, ..
         } = &self.proxies;
+
         let is_lane = tokio::select! {
             is_lane = lane::is_asked_for(&stream) => is_lane,
             () = shutdown.requested() => return,
@@ -169,6 +173,7 @@ impl Connection {
         if !is_lane {
             return self.run(stream, watcher).await;
         }
+
         // Shutdown waits until `watcher` is dropped.
         if let Err(error) = lane::serve(issuer, stream, shutdown).await {
             tracing::debug!(%error, "a proxy's lane ended");
@@ -187,6 +192,7 @@ impl Connection {
             let this = Arc::clone(&this);
             async move { Ok::<_, Infallible>(this.answer(request).await) }
         });
+
         let connection = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .max_concurrent_streams(MAX_STREAMS)
@@ -196,6 +202,7 @@ impl Connection {
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .serve_connection(TokioIo::new(stream), service);
+
         tokio::select! {
             ended = watcher.watch(connection) => {
                 if let Err(error) = ended {
@@ -258,10 +265,12 @@ impl Connection {
             let detail = "this connection has reached its limit of snapshot streams";
             Problem::new(ProblemType::Overloaded, detail)
         })?;
+
         let acks = &self.proxies.acks;
         self.follower.get_or_init(|| acks.follow());
         let shutdown = self.proxies.shutdown.clone();
         let lines = snapshot_lines(self.proxies.snapshots.clone(), watcher);
+
         // When the stream ends, the proxy treats the connection as closed and opens another. Requests in flight get
         // some time to finish.
         let last_call = self
@@ -277,7 +286,7 @@ impl Connection {
     }
 }
 
-/// Reads a proxy's report and hands it to `note`.
+/// Reads a proxy's report and hands it to `record`.
 async fn take<T: DeserializeOwned>(
     request: Request<Incoming>,
     note: impl FnOnce(T) -> Result<(), Problem>,
@@ -286,6 +295,7 @@ async fn take<T: DeserializeOwned>(
         serde_json::from_slice(&body)
             .map_err(|error| Problem::new(ProblemType::Malformed, error.to_string()))
     };
+
     let reply = match read_body(request.into_body(), REPORT_LIMIT)
         .await
         .and_then(parse)

@@ -50,11 +50,13 @@ impl Metrics {
                 "cannot lock enough memory for a reshare or a drill"
             )
         });
+
         let disks = [
             ("state", config.state_dir.clone()),
             ("log", config.state_dir.join(AUDIT_DIR)),
             ("anchor", config.anchor_dir.clone()),
         ];
+
         Self {
             issuer,
             disks: disks.map(|(name, path)| (name, path, Arc::new(Semaphore::new(1)))),
@@ -100,6 +102,7 @@ impl Metrics {
                 })
                 .await
             };
+
             if let Ok(Ok(free)) = tokio::time::timeout(DISK_PATIENCE, ask).await {
                 scrape.labelled(
                     "dta_disk_free_bytes",
@@ -123,6 +126,7 @@ impl Monitored for Metrics {
         let (status, log) = (self.issuer.status(), self.issuer.log().statistics());
         scrape.add(&self.issuer.issued);
         self.issuer.meters.measure(scrape);
+
         scrape.gauge(
             "dta_audit_entries",
             "Entries in the audit log.",
@@ -143,8 +147,10 @@ impl Monitored for Metrics {
             "Time since the last checkpoint.",
             log.checkpoint_age.as_secs_f64(),
         );
+
         let report = status.with_hsms(&[]);
         measure_duties(scrape, &report);
+
         // A sealed authority has not checked its registry.
         if let Ok(oldest) = self.issuer.vault().with(oldest_unfinished_part) {
             scrape.gauge(
@@ -153,6 +159,7 @@ impl Monitored for Metrics {
                 oldest.map_or(0, |made| unix_seconds().saturating_sub(made)) as f64,
             );
         }
+
         scrape.clock_difference(status.clock_difference());
         scrape.file_limit(NEEDED_FILES);
         self.file.measure(scrape);
@@ -160,6 +167,7 @@ impl Monitored for Metrics {
         if let Some(link) = &self.link {
             link.measure(scrape);
         }
+
         self.measure_hsms(scrape).await;
         self.measure_disks(scrape).await;
         self.backups
@@ -168,7 +176,7 @@ impl Monitored for Metrics {
     }
 }
 
-/// When the oldest part of an unfinished split was stored, in Unix seconds.
+/// When the oldest threshold share of an unfinished split was stored, in Unix seconds.
 fn oldest_unfinished_part(keyring: &Keyring) -> Option<u64> {
     let served = keyring
         .registry()
@@ -185,6 +193,7 @@ fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
             unix_seconds().saturating_sub(time) as f64
         })
     };
+
     let sessions = [
         (
             "unlock",
@@ -215,11 +224,13 @@ fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
         "Shares needed to unlock (M).",
         report.set.m,
     );
+
     scrape.gauge(
         "dta_backup_age_seconds",
         "Time since the last backup.",
         age(report.last_backup),
     );
+
     for drill in &report.drills {
         let labels = [("set", drill.kind.as_str())];
         scrape.labelled(
@@ -235,6 +246,7 @@ fn measure_duties(scrape: &mut Scrape, report: &StatusReport) {
             drill.overdue,
         );
     }
+
     scrape.gauge(
         "dta_seal_keys_owed",
         "Old seal keys that are not destroyed yet.",

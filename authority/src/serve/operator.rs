@@ -37,7 +37,7 @@ struct Seat {
     leave: Notify,
 }
 
-/// What every connection needs.
+/// Serves the operator socket, and holds what each connection needs.
 #[derive(Clone)]
 pub(crate) struct OperatorSocket {
     pub(crate) controller: Arc<Controller>,
@@ -57,6 +57,7 @@ impl OperatorSocket {
                 stream = socket.accept() => stream,
                 () = shutdown.requested() => return,
             };
+
             let uid = match self.users.admit(&stream) {
                 Ok(uid) => uid,
                 Err(error) => {
@@ -64,10 +65,12 @@ impl OperatorSocket {
                     continue;
                 }
             };
+
             if let Some(seat) = take_seat(seats.entry(uid).or_default()) {
                 tokio::spawn(self.clone().converse(stream, uid, seat));
                 continue;
             }
+
             let detail = format!("user {uid} already has {MAX_CONNECTIONS} operations in progress");
             tracing::warn!("{detail}");
             let refusal = Reply::<Answer> {
@@ -87,6 +90,7 @@ impl OperatorSocket {
                 line = next_line(&mut lines) => line,
                 () = seat.leave.notified() => None,
             };
+
             seat.is_working.store(true, Ordering::Relaxed);
             let reply = match line {
                 Some(Ok(line)) => self.answer(&line, uid).await,
@@ -96,6 +100,7 @@ impl OperatorSocket {
                 },
                 None => return,
             };
+
             if send(&mut write, &reply).await.is_err() {
                 return;
             }
@@ -138,6 +143,7 @@ impl OperatorSocket {
                 Some("run it as root or as one of `operator_users`"),
             )),
         });
+
         let result = work.await.unwrap_or_else(|panic| {
             tracing::error!(%panic, "an operation failed with an internal error");
             Err(Problem::new(
@@ -149,7 +155,7 @@ impl OperatorSocket {
     }
 }
 
-/// Takes one of a user's seats. `None` while all are busy.
+/// Takes one of a user's connection slots. `None` while all are busy.
 fn take_seat(seats: &mut Vec<Weak<Seat>>) -> Option<Arc<Seat>> {
     seats.retain(|seat| seat.strong_count() > 0);
     if seats.len() >= MAX_CONNECTIONS {
@@ -161,6 +167,7 @@ fn take_seat(seats: &mut Vec<Weak<Seat>>) -> Option<Arc<Seat>> {
             seat.leave.notify_one();
         }
     }
+
     let seat = Arc::default();
     seats.push(Arc::downgrade(&seat));
     Some(seat)
@@ -171,6 +178,7 @@ async fn next_line(lines: &mut BufReader<OwnedReadHalf>) -> Option<Result<Vec<u8
     let mut line = Vec::new();
     let mut limited = lines.take(MAX_LINE as u64 + 1);
     let read = tokio::time::timeout(IDLE_TIMEOUT, limited.read_until(b'\n', &mut line)).await;
+
     match read {
         Ok(Ok(1..)) if line.ends_with(b"\n") => Some(Ok(line)),
         Ok(Ok(1..)) if line.len() > MAX_LINE => {

@@ -55,6 +55,7 @@ impl Setup {
             ("proxy_tls_key", &config.proxy_tls_key),
             ("proxy_ca", &config.proxy_ca),
         ];
+
         let Some(listen) = config.proxy_listen else {
             return match files.iter().find(|(_, path)| path.is_some()) {
                 Some((key, _)) => Err(SetupError::NotListening(key)),
@@ -64,6 +65,7 @@ impl Setup {
         if let Some((key, _)) = files.iter().find(|(_, path)| path.is_none()) {
             return Err(SetupError::Missing(key));
         }
+
         let files = files.map(|(key, path)| Pem {
             key,
             path: path.as_deref().unwrap_or("".as_ref()),
@@ -85,6 +87,7 @@ impl Setup {
             .map_err(listen)?;
         let address = listener.local_addr().map_err(listen)?;
         tracing::info!(%address, "listening for proxies on other hosts");
+
         Ok(RemoteProxies {
             listener,
             tls: self.tls,
@@ -117,6 +120,7 @@ impl RemoteProxies {
                     continue;
                 }
             };
+
             let (tls, refused) = (self.tls.get(), Arc::clone(&self.refused));
             let Ok(shaking) = handshakes.enter(peer.ip(), 1) else {
                 if let Some(count) = refused.count() {
@@ -124,11 +128,13 @@ impl RemoteProxies {
                 }
                 continue;
             };
+
             let (places, proxies) = (Arc::clone(&places), proxies.clone());
             let watcher = graceful.watcher();
             tokio::spawn(async move {
                 let shaken = handshake(tls, stream).await;
                 drop(shaking);
+
                 match shaken {
                     Ok((stream, Shown { fingerprint, valid })) => {
                         let Some(place) = places.take() else { return };
@@ -188,6 +194,7 @@ impl Shown {
 fn remaining(certificate: &[u8], now: u64) -> Result<Duration, PeerError> {
     let (_, certificate) = X509Certificate::from_der(certificate)
         .map_err(|error| PeerError::Other(format!("its certificate cannot be read: {error}")))?;
+
     // `notAfter` is inclusive.
     let end = certificate
         .validity()

@@ -52,6 +52,7 @@ impl Tasks {
     /// Shuts down: wipes the secrets, writes the last entries, and signs them if the HSM answers. Blocks.
     pub(crate) fn finish(&self) {
         self.controller.close();
+
         let refusals = self.issuer.last_refusals();
         let mut outcomes: Vec<_> = refusals
             .map(|event| self.log.append_blocking(event))
@@ -61,6 +62,7 @@ impl Tasks {
         for error in outcomes.into_iter().filter_map(Result::err) {
             tracing::error!(%error, "could not write one of the final entries to the audit log");
         }
+
         if let Err(error) = self.checkpointer.after_stop() {
             tracing::warn!(
                 error = causes(&error),
@@ -73,11 +75,13 @@ impl Tasks {
         let mut ticks = interval(CHECKPOINT_TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut failing, mut rotate_from) = (false, Instant::now());
+
         loop {
             ticks.tick().await;
             if !failing && self.checkpointer.is_keeping_due() {
                 in_background(self.clone(), |this| this.checkpointer.keep()).await;
             }
+
             if self.log.checkpoint_due().is_none() {
                 continue;
             }
@@ -94,6 +98,7 @@ impl Tasks {
                 }
                 Some(_) | None => {}
             }
+
             if !failing && rotate_from <= Instant::now() && self.log.rotation_due() {
                 in_background(self.clone(), Self::rotate).await;
                 rotate_from = Instant::now() + ROTATION_PAUSE;
@@ -130,6 +135,7 @@ impl Tasks {
                     .map(|mut controller| this.controller.check_files(&mut controller))
             })
             .await;
+
             let now = self
                 .issuer
                 .status()
@@ -145,16 +151,19 @@ impl Tasks {
                     ),
                     None => tracing::info!("issuing is no longer blocked"),
                 }
+
                 if let Some((blocked, since)) = last {
                     self.log_outage(blocked, since).await;
                 }
                 last = now.map(|blocked| (blocked, SystemClock.now()));
             }
+
             tokio::time::sleep(CHECKPOINT_TICK).await;
         }
     }
 
-    /// A disk that hangs returns no error, so nothing else in the log would name it.
+    /// The remedy to log. It names the file on a disk that hangs, because such a disk returns no error that would name
+    /// it.
     fn remedy(&self, blocked: Hindrance) -> String {
         match self
             .log
@@ -175,12 +184,14 @@ impl Tasks {
             .monotonic_millis
             .saturating_sub(since.monotonic_millis)
             .div_ceil(1000);
+
         match blocked {
             Hindrance::StateDisplaced | Hindrance::Unsigned => {}
             Hindrance::Stalled if seconds >= LONG_STALL.as_secs() => {}
             // The log records the other outages itself.
             _ => return,
         }
+
         let outage = Event::Outage {
             reason: blocked.word().to_owned(),
             since: since.wall,

@@ -1,11 +1,12 @@
-//! Which generation of the registry the last usable backup has. A member keeps a part only once a backup has it.
+//! Which generation of the registry the last usable backup has. A member keeps a threshold share only once a backup has
+//! it.
 
 use std::sync::Mutex;
 
 use audit::Event;
 use base::sync::lock;
 
-/// It is rebuilt from the log at startup.
+/// Tracks the generation of the last usable backup. The tracker is rebuilt from the log at startup.
 #[derive(Debug, Default)]
 pub(crate) struct BackupBook(Mutex<Option<u64>>);
 

@@ -75,6 +75,7 @@ impl ControllerState {
         let Some(pending) = self.splits.get(customer) else {
             return SplitReport::default();
         };
+
         let joined = pending.joined().map(|(order, members)| JoinedSplit {
             order: order.clone(),
             members: members.to_vec(),
@@ -82,6 +83,7 @@ impl ControllerState {
             must_deal: order.dealer(id_of(self.state.chain())).is_some() && !pending.has_dealt(),
             consent,
         });
+
         SplitReport {
             offered: pending.offered().cloned(),
             joined,
@@ -105,11 +107,13 @@ impl Controller {
         else {
             return Err(Problem::new(ProblemType::NotFound, "unknown operation"));
         };
+
         let customer = &customer_id(name)?;
         controller.phase.unlocked()?;
         self.settle(controller)?;
         // Refuses an unknown customer.
         self.as_member(controller, customer, |_, _| Ok(()))?;
+
         match op {
             Op::SplitJoin {
                 split,
@@ -125,6 +129,7 @@ impl Controller {
             Op::SplitAbort { .. } => self.leave(controller, customer)?,
             _ => {}
         }
+
         let (mut report, own) = (
             controller.report_split(customer),
             id_of(controller.state.chain()),
@@ -155,6 +160,7 @@ impl Controller {
         let (order, members) = self.as_member(controller, customer, |pending, this| {
             pending.examine(this, split, parties)
         })?;
+
         let before = controller.report_split(customer).joined;
         let before = before.filter(|before| before.order == order);
         let deals = order.dealer(id_of(controller.state.chain())).is_some();
@@ -164,10 +170,12 @@ impl Controller {
         }) {
             return Ok(());
         }
+
         // The holders have signed for another order, or for other names.
         if controller.consenting(customer).is_some() {
             self.abort_change(controller, "operator");
         }
+
         let ask = || self.ask_holders(controller, customer, (&order, &members), minutes);
         let consenting = must_deal.then(ask).transpose()?;
         self.log(Event::SplitJoined {
@@ -180,6 +188,7 @@ impl Controller {
                 .map(|consenting| consenting.signatures.id()),
             operator,
         })?;
+
         self.as_member(controller, customer, |pending, _| {
             pending.join(order, members)
         })?;
@@ -198,11 +207,13 @@ impl Controller {
         minutes: Option<u16>,
     ) -> Result<Consenting, Problem> {
         controller.refuse_open_change()?;
+
         // Nothing is dealt until every other member has joined, which may take hours.
         let lifetime = minutes.map_or(Ok(LONGEST_LIFETIME), |_| self.lifetime(minutes))?;
         let opening = self.opening(controller, SessionPurpose::Split, lifetime)?;
         let session = QuorumSession::open(opening, |bytes| self.shared.token.sign(bytes))
             .map_err(opening_problem)?;
+
         let subject = Subject {
             purpose: CONSENT,
             hash: consent_hash(&session.document().session, order, members),
@@ -217,7 +228,7 @@ impl Controller {
         })
     }
 
-    /// Submitting a signature twice changes nothing.
+    /// Verifies, logs and stores a holder's consent. Submitting a signature twice changes nothing.
     fn take_consent(
         &self,
         controller: &mut ControllerState,
@@ -234,6 +245,7 @@ impl Controller {
                 "no split of this customer is waiting for holders",
             ));
         };
+
         if signatures.examine(session, &signature)? {
             self.log(Event::SplitSigned {
                 split: *split,
@@ -263,6 +275,7 @@ impl Controller {
                 ));
             }
         }
+
         if is_asking {
             self.abort_change(controller, "operator");
         }
@@ -270,8 +283,8 @@ impl Controller {
     }
 }
 
-/// The part whose group this order replaces: the one that it has this D-TA deal, or else the newest finished one. A new
-/// key has no part yet, so its group is compared with that of the key before it.
+/// The threshold share whose group this order replaces: the one that the order has this D-TA deal, or else the newest
+/// finished one. A new key has no threshold share yet, so its group is compared with that of the key before it.
 fn part_before<'a>(
     served: impl Iterator<Item = &'a MasterKey>,
     order: &Order,
@@ -279,6 +292,7 @@ fn part_before<'a>(
 ) -> Option<&'a MasterKey> {
     let dealt = order.dealer(own).map(|dealer| dealer.key.number());
     let is_dealt = |key: &MasterKey| Some(key.version.number()) == dealt;
+
     let parts = served.filter_map(|key| Some((key, key.part?)));
     let in_use = parts.filter(|(key, part)| is_dealt(key) || part.finished_at.is_some());
     let likeliest = in_use.max_by_key(|(key, part)| {

@@ -41,6 +41,7 @@ impl Controller {
         let generation = controller.state.generation().map_err(state_problem)?;
         let consenting = controller.consenting(customer);
         let consent = consenting.and_then(|consenting| consenting.given());
+
         let (chain, signer) = (controller.state.chain(), &*self.shared.node);
         let others = chain
             .current()
@@ -49,6 +50,7 @@ impl Controller {
             .filter(|node| node.node != signer.node);
         let nodes = std::iter::once(signer).chain(others);
         let node_keys = nodes.filter_map(|node| VerifyingKey::from_raw(node.public_key()).ok());
+
         self.shared.vault.with(|keyring| {
             let (registry, id) = (keyring.registry(), customer.clone());
             let known = registry.customer(customer);
@@ -57,6 +59,7 @@ impl Controller {
                 chain.current().allows_suite(suite.as_str())
                     && known.policy.allows_suite(mpin_suite(*suite))
             };
+
             let served = registry.served_keys_of(customer);
             let opened = Vec::from_iter(
                 served.filter_map(|key| Some((key, keyring.secret_of(key)?.open()))),
@@ -71,6 +74,7 @@ impl Controller {
                     secret,
                 }
             });
+
             let this = ThisMember {
                 authority: id_of(chain),
                 customer: customer.as_str(),
@@ -82,6 +86,7 @@ impl Controller {
                 consent,
                 now: base::time::unix_seconds(),
             };
+
             let pending = controller.splits.entry(customer.clone()).or_default();
             Ok(decide(pending, &this)?)
         })?

@@ -1,4 +1,5 @@
-//! The order behind each part. A part's row has it, unless an earlier release wrote that row. The log has it then.
+//! Finds the split order behind each threshold share. The share's row has the order, unless an earlier release wrote
+//! that row. The log has it then.
 
 use std::collections::HashMap;
 
@@ -12,7 +13,8 @@ use state::MasterKey;
 pub(crate) struct OrderBook(HashMap<Hash, Order>);
 
 impl OrderBook {
-    /// Records a log entry at startup. It need not be signed, because a part names its order by the hash.
+    /// Records a log entry at startup. The entry need not be signed, because a threshold share names its order by the
+    /// hash.
     pub(crate) fn read(&mut self, entry: &Entry<'_>) {
         if entry.event == "split-joined"
             && let Ok(Event::SplitJoined { order, .. }) = entry.event()

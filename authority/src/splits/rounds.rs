@@ -25,7 +25,7 @@ pub(crate) struct SplitCall {
 
 pub(crate) enum Wanted {
     Round(Box<Request>),
-    /// Asks what this D-TA knows of the split that made this part.
+    /// Asks what this D-TA knows of the split that made this threshold share.
     Recall(KeyVersion),
 }
 
@@ -46,9 +46,10 @@ impl Controller {
     ) -> Result<Unsigned, Problem> {
         let controller = &mut *self.occupy_for(&call.signed, deadline)?;
         self.expire(controller);
+
         match &call.wanted {
             Wanted::Round(request) => {
-                // A round may fail after it has stored a part.
+                // A round may fail after it has stored a threshold share.
                 let says = self.take_round(controller, call, request);
                 let before = self.shared.status.fingerprint();
                 self.shared.status.note_state(&controller.state);
@@ -83,6 +84,7 @@ impl Controller {
                 self.shared.checkpointer.keep();
             }
         }
+
         let authority = id_of(&self.shared.status.manifests());
         let answer = says.signed(split, authority, |bytes| self.sign_as_node(bytes));
         Ok(match (answer.map_err(for_the_customer)?, recalled) {
@@ -132,6 +134,7 @@ impl Controller {
                 .orders
                 .of(served.find(|one| one.version.number() == key.number())?)
         })?;
+
         let old = |key: KeyVersion| OldKey {
             key,
             last_asked: self
@@ -139,6 +142,7 @@ impl Controller {
                 .ledger
                 .last_issued(customer.as_str(), &key.to_string()),
         };
+
         Ok(Unsigned {
             split: part.split,
             says: Says::Ready(ready),
@@ -157,6 +161,7 @@ impl Controller {
     ) -> Result<(), Problem> {
         let dealer = order.dealer(id_of(controller.state.chain()));
         controller.change = None;
+
         let event = Event::SplitDealt {
             request: call.signed.clone(),
             split: order.hash(),
@@ -180,6 +185,7 @@ impl Controller {
             .add_part(key, &call.customer, suite, part, Some(order), now()?)
             .map_err(problem)?;
         tracing::info!(customer = %call.customer, "split: stored the part");
+
         let said = Author::customer(&call.customer).change(&change);
         let NewMasterKey { secret, key } = change.made;
         let event = master_created(controller.state.chain(), said, &key, Some("split"));
@@ -197,6 +203,7 @@ impl Controller {
     ) -> Result<(), Problem> {
         let stored = |version: &KeyVersion| version.to_string().parse().map_err(malformed);
         let stored_wipe = wipe.iter().map(stored).collect::<Result<Vec<_>, _>>()?;
+
         let (key, split) = (&controller.phase.unlocked()?.key, order.hash());
         let change = controller.state.finish_split(
             key,
@@ -207,6 +214,7 @@ impl Controller {
         );
         let change = change.map_err(problem)?;
         tracing::info!(customer = %call.customer, "split: finished");
+
         let said = Author::customer(&call.customer).change(&change);
         let mut events = vec![Event::SplitFinished {
             change: said.clone(),
@@ -220,6 +228,7 @@ impl Controller {
                 .iter()
                 .map(|key| master_retired(said.clone(), key, Some(split))),
         );
+
         self.restrict(controller, change.registry, events)
     }
 }

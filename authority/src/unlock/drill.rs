@@ -54,7 +54,7 @@ struct Drilling {
 }
 
 impl Controller {
-    /// Performs a drill operation for the user `uid`.
+    /// Performs a drill operation for an operator.
     pub(crate) fn drill(
         &self,
         controller: &mut ControllerState,
@@ -82,12 +82,14 @@ impl Controller {
         let Some(drilling) = controller.drills.open.take() else {
             return;
         };
+
         self.shared.status.note_open_drill(None);
         let event = Event::SessionClosed {
             session: drilling.shares.id(),
             reason: reason.to_owned(),
         };
         drop(drilling);
+
         tracing::info!(reason, "ended the drill and wiped its shares");
         if let Err(error) = self.shared.log.append_blocking(event) {
             tracing::error!(%error, "could not write the end of the drill to the audit log");
@@ -100,11 +102,13 @@ impl Controller {
         drills
             .loaded
             .take_if(|loaded| loaded.since.elapsed() > KEPT);
+
         let now = Instant::now();
         let over = drills.open.as_mut();
         if over.is_some_and(|drilling| drilling.shares.session.expire(now)) {
             self.close_drill(controller, "expired");
         }
+
         let status = &self.shared.status;
         for event in status.overdue_drills(unix_seconds()) {
             tracing::warn!(?event, "a drill is overdue");
@@ -132,6 +136,7 @@ impl Controller {
                 "leave out --backup to join it, or end it with `dta ceremony drill --close`";
             return Err(with_remedy(problem, Some(remedy)));
         }
+
         let lifetime = self.lifetime(minutes)?;
         let loaded = controller.drills.loaded.take().ok_or_else(|| {
             Problem::new(
@@ -143,6 +148,8 @@ impl Controller {
             let problem = Problem::new(ProblemType::Malformed, format!("invalid backup: {error}"));
             with_remedy(problem, error.remedy())
         })?;
+
+        // The backup must be of this D-TA, and of its current manifest.
         let chain = controller.state.chain();
         let (theirs, ours) = (&backup.chain().current().unlock, &chain.current().unlock);
         if backup.chain().authority_id() != chain.authority_id() {
@@ -160,6 +167,7 @@ impl Controller {
                 Some("use a backup made after the last reshare"),
             ));
         }
+
         if backup.chain().current().hash() != chain.current().hash() {
             let problem = Problem::new(
                 ProblemType::Conflict,
@@ -168,9 +176,11 @@ impl Controller {
             let remedy = "use a backup made after the last `dta hsm add` or `dta hsm remove`";
             return Err(with_remedy(problem, Some(remedy)));
         }
+
         let token = &self.shared.token;
         token.compare(chain).map_err(|error| error.problem())?;
         let shares = self.begin_collecting(controller, SessionPurpose::Drill, lifetime)?;
+
         let drilling = Drilling { shares, backup };
         let reply = describe(&drilling);
         let status = &self.shared.status;
@@ -190,6 +200,7 @@ impl Controller {
         if !verdict.is_accepted() {
             return Err(verdict_problem(&verdict));
         }
+
         let status = &self.shared.status;
         status.note_open_drill(Some(&drilling.shares.session));
         let mut progress = DrillProgress {
@@ -199,6 +210,7 @@ impl Controller {
             m: drilling.shares.session.threshold().m(),
             outcome: None,
         };
+
         if drilling.shares.session.is_complete() {
             progress.outcome = Some(self.finish_drill(controller)?);
         }
@@ -210,6 +222,7 @@ impl Controller {
         let drilling = controller.drills.open.take();
         let drilling = drilling.expect("a share was just given to it");
         self.shared.status.note_open_drill(None);
+
         let held = self.hold(controller, &drilling);
         let holders: Vec<_> = drilling.shares.participants();
         let outcome = held.as_ref().ok();
@@ -224,12 +237,14 @@ impl Controller {
             held: None,
         };
         drop(drilling);
+
         self.log(event.clone())?;
         self.shared.status.note_drill(&event, unix_seconds());
         tracing::info!(good = held.is_ok(), "finished a drill");
         if held.is_ok() {
             self.shared.checkpointer.cover_done()?;
         }
+
         held.map_err(|reason| {
             let detail = format!("the drill failed: {reason}; nothing was changed");
             let problem = Problem::new(ProblemType::Conflict, detail);
@@ -246,6 +261,7 @@ impl Controller {
         let backup = &drilling.backup;
         let token = &self.shared.token;
         let said = |error: &dyn std::error::Error| causes(error);
+
         let here = token
             .compare(controller.state.chain())
             .map_err(|error| said(&error))?;
@@ -253,16 +269,19 @@ impl Controller {
         let wrap = wraps
             .find(|wrap| wrap.key.hsm == here.hsm)
             .ok_or("the backup was made before this HSM was added")?;
+
         let context = SealContext::of(backup.chain());
         let check = &backup.chain().current().check_value;
         let k_hsm = open_k_hsm(token.client(), wrap, &context, check).map_err(|e| said(&e))?;
         let secret = drilling.shares.session.combine().map_err(|e| said(&e))?;
         let k_quorum = secret.k_quorum(&context.set_id);
         let key = SealingKey::derive(&k_hsm, &k_quorum, context).map_err(|e| said(&e))?;
+
         let registry = backup.open(&key).map_err(|e| said(&e))?;
         // The same K opens the state directory, sealed or not.
         let running = controller.state.unlock(&key).map_err(|e| said(&e))?;
         let compared = compare(&registry, &running)?;
+
         Ok(DrillOutcome {
             keys: registry.master_keys().filter(|key| key.is_served()).count() as u64,
             customers: registry.customers().count() as u64,
@@ -277,12 +296,14 @@ impl Controller {
             with_remedy(problem, error.remedy())
         };
         let conflict = |detail: String| Problem::new(ProblemType::Conflict, detail);
+
         let given = controller.drills.loaded.take();
         let given = given
             .ok_or_else(|| Problem::new(ProblemType::NotFound, "no drill report was supplied"))?;
         let signed = SignedReport::parse(&given.text).map_err(refused)?;
         let chain = controller.state.chain();
         let holders = signed.check(chain).map_err(refused)?;
+
         let (report, now) = (&signed.report, unix_seconds());
         let held = report.time.unix_seconds();
         if held > now.saturating_add(CLOCK_TOLERANCE) {
@@ -297,11 +318,13 @@ impl Controller {
                 "a drill from that time or later is already recorded".to_owned(),
             ));
         }
+
         self.shared
             .vault
             .with(|keyring| check_proven(report, keyring.registry()))
             .unwrap_or(Ok(()))
             .map_err(conflict)?;
+
         let domain = chain.current().domain.as_ref();
         let set = &domain.expect("the report was checked against it").set;
         let event = Event::Drill {
@@ -317,6 +340,7 @@ impl Controller {
             reason: None,
             held: Some(held.min(now)),
         };
+
         self.log(event.clone())?;
         self.shared.status.note_drill(&event, now);
         self.shared.checkpointer.cover_done()?;
@@ -330,12 +354,14 @@ fn load(controller: &mut ControllerState, offset: u64, text: &str) -> Result<Dri
         let detail = format!("the piece has {} bytes; the limit is {PIECE}", text.len());
         return Err(Problem::new(ProblemType::TooLarge, detail));
     }
+
     if offset == 0 {
         controller.drills.loaded = Some(Loaded {
             text: Vec::new(),
             since: Instant::now(),
         });
     }
+
     let loaded = controller.drills.loaded.as_mut();
     let loaded = loaded.filter(|loaded| loaded.text.len() as u64 == offset);
     let loaded = loaded.ok_or_else(|| {
@@ -346,6 +372,7 @@ fn load(controller: &mut ControllerState, offset: u64, text: &str) -> Result<Dri
         let detail = format!("a backup may have at most {LONGEST_BACKUP} bytes");
         return Err(Problem::new(ProblemType::TooLarge, detail));
     }
+
     loaded.text.extend_from_slice(text.as_bytes());
     Ok(DrillLoaded {
         bytes: loaded.text.len() as u64,
@@ -398,6 +425,7 @@ fn compare(backup: &Registry, running: &Registry) -> Result<u64, String> {
 fn check_proven(report: &DrillReport, running: &Registry) -> Result<(), String> {
     let named = |key: &ProvenKey| ((key.customer.clone(), key.key.clone()), key.commitment);
     let proven: BTreeMap<_, _> = report.keys.iter().map(named).collect();
+
     for known in running.master_keys() {
         let (customer, version) = (known.customer.to_string(), known.version.to_string());
         let what = format!("master key {version} of customer {customer}");

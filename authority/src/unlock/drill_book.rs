@@ -8,7 +8,7 @@ use quorum::{ManifestChain, SetDescription, SetKind};
 
 const DAY: u64 = 24 * 60 * 60;
 
-/// The drill history. It is rebuilt from the log at startup, so it survives a restart.
+/// The history of drills. The tracker is rebuilt from the log at startup, so it survives a restart.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DrillBook {
     /// Days between drills. 0 means never.
@@ -58,6 +58,7 @@ impl DrillBook {
             (SetKind::Unlock, Some(&manifest.unlock)),
             (SetKind::Domain, domain),
         ];
+
         let line = |kind: SetKind, set: &SetDescription| {
             let id = set.set_id().to_string();
             let last = self.last(&id);
@@ -74,6 +75,7 @@ impl DrillBook {
                 overdue: due.is_some_and(|due| due <= now),
             }
         };
+
         let known = sets
             .into_iter()
             .filter_map(|(kind, set)| Some((kind, set?)));
@@ -85,6 +87,7 @@ impl DrillBook {
         if now < self.warned.saturating_add(DAY) {
             return Vec::new();
         }
+
         let overdue = self.report(chain, now).into_iter();
         overdue
             .filter(|drill| drill.overdue)

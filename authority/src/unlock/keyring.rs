@@ -42,7 +42,7 @@ pub(crate) struct Master {
     pub(crate) info: MasterKeyInfo,
     pub(crate) suite: mpin::Suite,
     pub(crate) secret: state::LockedSecret,
-    /// If the secret is a part, how many parties its group needs.
+    /// If the secret is a threshold share, how many parties its group needs.
     pub(crate) threshold: Option<u8>,
 }
 
@@ -89,6 +89,7 @@ impl Keyring {
             log_key,
             response,
         };
+
         for (key, secret) in masters {
             keyring.add_master(&key, secret);
         }
@@ -102,6 +103,7 @@ impl Keyring {
     pub(crate) fn replace_registry(&mut self, registry: Registry) -> Result<(), KeyError> {
         self.verifying = verifying_keys(&registry)?;
         self.registry = registry;
+
         let registry = &self.registry;
         // Wipe retired keys from memory, as on the disk.
         for (customer, masters) in &mut self.masters {
@@ -127,6 +129,7 @@ impl Keyring {
         if let Err(error) = locked {
             warn_of_unlocked_memory(&error);
         }
+
         let info = describe_master(key);
         let master = Master {
             suite: key.suite,
@@ -149,13 +152,15 @@ impl Keyring {
         Some(&master.secret)
     }
 
-    /// The first day for which no earlier group can have issued a permit to this customer. `None` if it has no part.
+    /// The first day for which no earlier group can have issued a permit to this customer. `None` if the customer has
+    /// no threshold share.
     pub(crate) fn free_of_old_groups(&self, customer: &CustomerId, now: u64) -> Option<u32> {
         let parts = self
             .registry
             .served_keys_of(customer)
             .filter_map(|key| key.part);
         let last = parts.map(|part| part.finished_at.unwrap_or(now)).max()?;
+
         let window = self
             .registry
             .customer(customer)?
@@ -192,6 +197,7 @@ impl Keyring {
     /// The customer that owns this signing key.
     pub(crate) fn caller(&self, keyid: &str) -> Option<Caller<'_>> {
         static NONE: BTreeMap<KeyVersion, Master> = BTreeMap::new();
+
         let signing_key = self.registry.signing_key(&keyid.parse().ok()?)?;
         let customer = self.registry.customer(&signing_key.customer)?;
         let masters = self.masters.get(&customer.id).unwrap_or(&NONE);
@@ -204,7 +210,7 @@ impl Keyring {
 }
 
 impl<'a> Caller<'a> {
-    /// Selects the master key for a request. A part is useless on its own, so it is given only by name.
+    /// Selects the master key for a request. A threshold share is useless on its own, so it is given only by name.
     ///
     /// # Errors
     /// `key-unknown` for a version that is not served, `key-required` when several are.
@@ -213,6 +219,7 @@ impl<'a> Caller<'a> {
             let names: Vec<_> = self.masters.keys().map(KeyVersion::to_string).collect();
             names.join(", ")
         };
+
         let mut masters = self
             .masters
             .values()
@@ -247,7 +254,7 @@ impl<'a> Caller<'a> {
         }
     }
 
-    /// Adds to an introduction what the caller's policy allows, and which of its keys are parts.
+    /// Adds to an introduction what the caller's policy allows, and which of its keys are threshold shares.
     pub(crate) fn complete(&self, introduction: &mut Introduction) {
         let operations = self.customer.policy.operations.iter();
         introduction.operations = Some(
@@ -255,6 +262,7 @@ impl<'a> Caller<'a> {
                 .filter_map(|one| one.as_str().parse().ok())
                 .collect(),
         );
+
         let part = |(key, master): (&KeyVersion, &Master)| {
             Some(PartInfo {
                 key: *key,

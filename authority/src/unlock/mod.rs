@@ -56,6 +56,7 @@ impl Controller {
         controller.phase.sealed()?;
         // Unlocking takes priority: close any open drill.
         self.close_drill(controller, "superseded");
+
         let purpose: SessionPurpose = purpose
             .parse()
             .map_err(|error| Problem::new(ProblemType::Malformed, format!("{error}")))?;
@@ -64,6 +65,7 @@ impl Controller {
             return Err(Problem::new(ProblemType::Conflict, detail));
         }
         let lifetime = self.lifetime(minutes)?;
+
         let token = &self.shared.token;
         token
             .compare(controller.state.chain())
@@ -74,6 +76,7 @@ impl Controller {
             .refuse_older(controller.state.chain(), token)
             .map_err(|error| error.problem())?;
         compare_log(token.client(), controller.state.chain(), &self.shared.log)?;
+
         let unlocking = self.begin_collecting(controller, purpose, lifetime)?;
         let reply = unlocking.describe();
         controller.phase = Phase::Unlocking(unlocking);
@@ -93,10 +96,12 @@ impl Controller {
                 self.shared.token.sign(bytes)
             })
             .map_err(opening_problem)?;
+
         self.log(Event::SessionExtended {
             session: unlocking.id(),
             expires: extension.expires().unix_seconds(),
         })?;
+
         unlocking.session.extend(extension);
         let reply = unlocking.describe();
         self.note(&controller.phase);
@@ -124,12 +129,14 @@ impl Controller {
         let verdict = self.judge(unlocking, session, envelope)?;
         let complete = unlocking.session.is_complete();
         self.note(&controller.phase);
+
         // Try even if the share is not new, because an earlier attempt may have failed at the HSM.
         if complete {
             self.finish(controller)?;
         } else if !verdict.is_accepted() {
             return Err(verdict_problem(&verdict));
         }
+
         Ok(ShareReply {
             verdict: verdict.as_str().to_owned(),
             share: AcceptedShare::new(envelope.index, &envelope.holder),
@@ -141,6 +148,7 @@ impl Controller {
     fn finish(&self, controller: &mut ControllerState) -> Result<(), Problem> {
         let unlocking = controller.phase.unlocking()?;
         let session = unlocking.id();
+
         // Clients refuse a response key that is older than one they have seen, so it is dated by the log and not by the clock.
         let created = self.shared.log.time().unix_seconds();
         let opened = open_keyring(
@@ -162,12 +170,14 @@ impl Controller {
                 return Err(still_sealed(error.problem(), &reason));
             }
         };
+
         if let Some(unlogged) = controller.recovered {
             for event in recovered(&controller.state, unlogged).map_err(state_problem)? {
                 self.log(event)?;
             }
             controller.recovered = None;
         }
+
         let logged = self
             .log_unlock(controller, &keyring)
             .and_then(|()| self.take_over_revocations(controller, &key, &mut keyring))
@@ -204,11 +214,13 @@ impl Controller {
         keyring: &Keyring,
     ) -> Result<(), Problem> {
         self.log_rest(controller)?;
+
         let generation = controller.state.generation().map_err(state_problem)?;
         let root = controller.state.root().map_err(state_problem)?;
         let log_key_check = keyring.log_key.check_value();
         let unlocking = controller.phase.unlocking()?;
         let session = *unlocking.session.document().session.session.as_bytes();
+
         self.log(unlocked(unlocking, generation, root, log_key_check))?;
         self.shared.checkpointer.cover()?;
         controller.state.work_in(session);
@@ -224,6 +236,7 @@ fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateEr
         registry: Some(Hex(state.root()?)),
         registry_before: unlogged.root_before,
     };
+
     let told = |generation| {
         let kept = state.transcript_of(generation).ok().flatten()?;
         // The intermediate roots are lost, so the last entry spans all these changes.
@@ -234,6 +247,7 @@ fn recovered(state: &StateDir, unlogged: Unlogged) -> Result<Vec<Event>, StateEr
         };
         event_of_transcript(&kept, chain, generation, roots)
     };
+
     let mut events: Vec<Event> = (unlogged.first..=unlogged.last).filter_map(told).collect();
     if told(unlogged.last).is_none() {
         events.push(Event::ChangeRecovered {
@@ -314,6 +328,7 @@ fn open_both_locks(
     let wrap = state
         .wrap_for(hsm_key.hsm.as_str())
         .expect("an open state directory has a wrap for each HSM of its manifest");
+
     let k_hsm = open_k_hsm(token.client(), wrap, &context, &manifest.check_value)?;
     let k_quorum = session.combine()?.k_quorum(&context.set_id);
     Ok(SealingKey::derive(&k_hsm, &k_quorum, context)?)
@@ -327,6 +342,7 @@ fn make_response_key(
     let chain = state.chain();
     let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
     let key = SigningKey::generate(Algorithm::Ed25519)?;
+
     let node = token.node();
     let statement =
         ResponseStatement::new(authority, node.node.as_str(), key.verifying_key(), created);
@@ -334,6 +350,7 @@ fn make_response_key(
     let signature = signature
         .try_into()
         .map_err(|_| CertificateError::Signature)?;
+
     let certificate = statement.certify(&signature);
     certificate.verify(&authority, &VerifyingKey::from_raw(node.public_key())?)?;
     Ok(ResponseKey { key, certificate })

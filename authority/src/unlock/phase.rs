@@ -60,6 +60,7 @@ impl Phase {
             ),
             Self::Stopping => ("the authority is stopping", "start it again"),
         };
+
         let problem = Problem::new(ProblemType::Conflict, detail);
         Err(with_remedy(problem, Some(remedy)))
     }

@@ -22,7 +22,7 @@ use crate::hsm::token::{TokenError, with_remedy};
 
 pub(crate) struct Collecting {
     pub(crate) session: Box<QuorumSession>,
-    /// How many answers were refused without being opened.
+    /// How many answers were refused without being decrypted.
     refused: u64,
 }
 
@@ -63,6 +63,7 @@ impl Controller {
         let opening = self.opening(controller, purpose, lifetime)?;
         let session = QuorumSession::open(opening, |bytes| self.shared.token.sign(bytes))
             .map_err(opening_problem)?;
+
         self.log(session_opened(&session))?;
         Ok(Collecting {
             session: Box::new(session),
@@ -80,9 +81,11 @@ impl Controller {
         if !open.session.has_asked(asked) {
             return Err(refused_problem(&Refused::OtherSession));
         }
+
         let (holder, again) = (envelope.holder.as_str(), open.session.has_judged(envelope));
         let outcome = open.session.accept(envelope, Instant::now());
-        // Log only answers that a holder signed. Otherwise strangers could fill the disk.
+
+        // Log only answers that a holder signed. Otherwise unauthenticated callers could fill the disk.
         let verdict = match &outcome {
             Ok(verdict) => Some(verdict.as_str()),
             Err(refused @ Refused::DoesNotOpen(_)) => Some(refused.as_str()),
@@ -96,6 +99,7 @@ impl Controller {
                 verdict: verdict.to_owned(),
             })?;
         }
+
         match &outcome {
             Ok(_) => tracing::info!(holder, verdict, "checked a share"),
             Err(refused) => open.warn_of(refused, holder),
@@ -120,6 +124,7 @@ impl Controller {
     ) -> Result<Opening<'a>, Problem> {
         let last = self.shared.log.last_checkpoint();
         let (head, digests) = (last.head(), *lock(&self.shared.digests));
+
         Ok(Opening {
             chain: controller.state.chain(),
             node: &self.shared.node.node,

@@ -1,5 +1,5 @@
 //! A holder answers a request. After the choice of its purpose, that takes four screens: the files, the passphrase, the
-//! matter and the answer.
+//! review and the answer.
 
 use std::error::Error;
 use std::iter;
@@ -53,7 +53,7 @@ struct Brought {
     share_file: Option<ShareFile>,
 }
 
-/// A holder whose key is open.
+/// The state of a holder's turn, once the key is decrypted.
 #[derive(Clone)]
 pub(crate) struct Turn {
     brought: Rc<Brought>,
@@ -63,7 +63,7 @@ pub(crate) struct Turn {
     share: Option<Rc<OpenedShare>>,
     /// The new holders who need not confirm.
     waived: Vec<String>,
-    /// The people of a reshare whose words the holder has typed.
+    /// The people of a reshare whose fingerprints the holder has typed.
     heard: Vec<Heard>,
     /// The checks use this time, so that the holder signs the very lines that were shown.
     began: Timestamp,
@@ -143,6 +143,7 @@ impl Brought {
         let (Some(AnyPlan::Ceremony(plan)), Some(_)) = (&self.plan, &self.share_file) else {
             return Vec::new();
         };
+
         let names = plan
             .unlock
             .holders
@@ -170,6 +171,7 @@ fn read_request(form: &Form, told: SessionPurpose) -> Result<Request, Problem> {
         );
         return Err(Problem::at(field, text));
     }
+
     Ok(request)
 }
 
@@ -244,6 +246,7 @@ fn open_share(mut turn: Turn, form: &Form) -> Result<Step, Problem> {
     if matches!(brought.request, Request::Hsms(..) | Request::Split(_)) {
         return vouch(turn);
     }
+
     files::with_pin(
         share,
         form,
@@ -257,7 +260,7 @@ fn open_share(mut turn: Turn, form: &Form) -> Result<Step, Problem> {
     )
 }
 
-/// A holder who consents to a reshare types the words of each person whose key is not in force.
+/// A holder who consents to a reshare types the fingerprint of each person whose key is not in force.
 fn hear(turn: Turn) -> Result<Step, Problem> {
     let brought = turn.brought.clone();
     let (Request::Reshare(request), Some(AnyPlan::Ceremony(plan))) =
@@ -265,6 +268,7 @@ fn hear(turn: Turn) -> Result<Step, Problem> {
     else {
         return vouch(turn);
     };
+
     let (instructions, people) = turn.check_reshare(request, plan, |part| {
         Ok((part.instructions(), part.to_hear().to_vec()))
     })?;
@@ -311,13 +315,14 @@ fn hear_one(person: &Person, field: &str, form: &Form) -> Result<Heard, Problem>
     })
 }
 
-/// If neither the share nor the history pins the manifest, the holder enters its words. The page shows them only
-/// afterwards, so they must come from somebody else.
+/// If neither the share nor the checkpoint file pins the manifest, the holder enters its fingerprint. The page shows
+/// the fingerprint only afterwards, so it must come from somebody else.
 fn vouch(turn: Turn) -> Result<Step, Problem> {
     let (is_vouched_for, has_part) = turn.check(|checked| {
         let has_part = !matches!(&checked, Checked::Reshare(part) if part.is_empty());
         Ok((checked.recognised().is_vouched_for(), has_part))
     })?;
+
     if !has_part {
         let text = "The plan gives this key no new share. Go back, and choose your current share, or the key that the \
             plan names.";
@@ -343,11 +348,12 @@ fn vouch(turn: Turn) -> Result<Step, Problem> {
                 let text = format!("These are not the words of this request's manifest. {DO_NOT_ANSWER}");
                 return Err(Problem::at("words", text));
             }
+
             read_and_agree(turn.clone(), Some("You have compared them: the words that you entered are right."))
         }))
 }
 
-/// A holder who is asked at a terminal finds only hex digits in the details.
+/// Parses a fingerprint or hex digits. A holder who is asked at a terminal finds only hex digits in the details.
 fn entered_hash(text: &str) -> Result<[u8; 32], Problem> {
     let digits = String::from_iter(text.split_whitespace()).to_lowercase();
     if let Ok(hash) = digits.parse::<ManifestHash>() {
@@ -359,7 +365,8 @@ fn entered_hash(text: &str) -> Result<[u8; 32], Problem> {
     })
 }
 
-/// `entered` takes the place of the manifest's words, if the holder has entered them.
+/// Shows the request for agreement. `entered` takes the place of the manifest's fingerprint, if the holder has entered
+/// that.
 fn read_and_agree(turn: Turn, entered: Option<&str>) -> Result<Step, Problem> {
     let (mut lines, question) = turn.check(|checked| {
         let lines = checked.matter().lines(turn.key.public());
@@ -372,7 +379,7 @@ fn read_and_agree(turn: Turn, entered: Option<&str>) -> Result<Step, Problem> {
         *line = Line::text(entered);
     }
 
-    // Another holder may ask for these words.
+    // Another holder may ask for this fingerprint.
     lines.push(Line::detail(
         "the manifest's words ",
         words::of_hash(manifest.as_bytes()),
@@ -425,10 +432,11 @@ impl Turn {
             )?)),
             _ => Err(refused("the plan is for another kind of request")),
         };
+
         Ok(run()?)
     }
 
-    /// Runs every check of a reshare but that of the words.
+    /// Runs every check of a reshare except the comparison of fingerprints.
     fn check_reshare<T>(
         &self,
         request: &ChangeRequest,
@@ -505,13 +513,14 @@ impl Turn {
         let holder = self.key.name();
         let answer_name = format!("{}-{holder}.txt", request.answer_stem());
         let until = request.session().session.expires;
+
         let in_force = &request.chain().current().unlock;
         let holds_a_share = in_force
             .holder_by_key(&self.key.public().sign_key)
             .is_some();
         let keeps_old_share = holds_a_share && matches!(request, Request::Reshare(_));
 
-        // A history that the holder has left out may know more than this one, and of other D-TAs.
+        // A checkpoint file that the holder has left out may know more than this one, and of other D-TAs.
         let is_new = self.brought.seen == Seen::default();
         let history_hint = if is_new {
             BEGIN_HISTORY

@@ -51,6 +51,7 @@ fn check_approver(plan: &AnyPlan, key: &HolderSecrets) -> Result<(), Problem> {
         );
         return Err(Problem::at("key", text));
     }
+
     Ok(())
 }
 

@@ -47,7 +47,7 @@ fn sealed(form: &Form, field: &str, advice: &str) -> Result<(PathBuf, Vec<u8>), 
     Ok((name.into(), sealed.to_vec()))
 }
 
-/// A key file that has not been opened.
+/// A key file that has not been decrypted.
 pub(crate) struct KeyFile {
     name: PathBuf,
     sealed: Vec<u8>,
@@ -69,7 +69,7 @@ impl KeyFile {
         Ok(Self { name, sealed })
     }
 
-    /// Opens the key with the passphrase of this form.
+    /// Decrypts the key with the passphrase of this form.
     pub(crate) fn open(&self, form: &Form) -> Result<Rc<HolderSecrets>, Problem> {
         let passphrase = Passphrase::entered(form.text("passphrase").to_owned())
             .map_err(|_| Problem::at("passphrase", "Type your passphrase."))?;
@@ -79,6 +79,7 @@ impl KeyFile {
         if key.public().recipient.is_hardware() {
             return Err(Problem::at("key", NEEDS_HARDWARE));
         }
+
         Ok(Rc::new(key))
     }
 }
@@ -103,7 +104,7 @@ fn key_problem(error: HolderSecretsError) -> Problem {
     }
 }
 
-/// A share file that has not been opened.
+/// A share file that has not been decrypted.
 pub(crate) struct ShareFile {
     pub(crate) name: PathBuf,
     sealed: Vec<u8>,
@@ -180,6 +181,7 @@ pub(crate) fn plan_text(form: &Form) -> Result<String, Problem> {
             format!("{name} is much too large. {CHOOSE_PLAN}"),
         ));
     }
+
     holder::plan::text_of(bytes).map_err(|what| Problem::because("plan", &what, CHOOSE_PLAN))
 }
 
@@ -234,5 +236,6 @@ pub(crate) fn saved_copy<'f>(
             format!("{name} is not the file that this page has just made. {advice}"),
         ));
     }
+
     Ok(Path::new(name))
 }

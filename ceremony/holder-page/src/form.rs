@@ -17,7 +17,7 @@ pub struct Form {
     pub values: BTreeMap<String, Value>,
 }
 
-/// It may be a passphrase, so it is wiped and cannot be printed.
+/// The value of one field. It may be a passphrase, so it is wiped and cannot be printed.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Value {

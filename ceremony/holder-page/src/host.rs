@@ -56,6 +56,7 @@ extern "C" fn run() -> usize {
             }
             Message::Submit(form) => visit.submit(&form),
         };
+
         match outcome {
             Ok(()) => json!({ "screen": visit.screen() }),
             Err(problem) => json!({ "problem": problem }),

@@ -2,7 +2,8 @@
 //!
 //! This crate is compiled to WebAssembly, and runs in a worker that ends with the holder's turn. It decides everything:
 //! the script in `web/` only draws a [`Screen`], and sends back the [`Form`] that the holder has filled in. The checks
-//! and the signatures are those of the crate `holder`, which `dta` uses too.
+//! and the signatures are those of the crate `holder`, which `dta` uses too. The page has no access to the file system
+//! or to age plugins: files and the time come with a form, and randomness from the worker.
 //!
 //! Each function that returns a `Step` is one screen, with the closure that takes its form. A [`Problem`] leaves the
 //! holder on the same screen.
@@ -26,7 +27,7 @@ pub use screen::{Download, Field, Kind, Screen};
 
 use screen::Step;
 
-/// One holder's visit to the page.
+/// One holder's session with the page.
 pub struct Visit {
     /// The current screen is the last. The holder can go back to the others.
     steps: Vec<Step>,
@@ -53,7 +54,7 @@ impl Visit {
         };
         let step = next(form)?;
 
-        // The earlier steps have the key.
+        // Drop the earlier steps, because their closures hold the decrypted key.
         if !step.screen.can_go_back {
             self.steps.clear();
         }

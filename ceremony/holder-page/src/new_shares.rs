@@ -1,4 +1,4 @@
-//! A holder saves the new shares of a reshare. The page signs nothing until it has opened each saved copy.
+//! A holder saves the new shares of a reshare. The page signs nothing until it has decrypted each saved copy.
 
 use std::path::Path;
 
@@ -69,6 +69,7 @@ fn choose_pins(turn: Turn, shares: Vec<(OpenedShare, Vec<Place>)>) -> Step {
                     copies.push(seal(&turn, share, place, form)?);
                 }
             }
+
             Ok(save(turn.clone(), copies))
         })
 }
@@ -133,6 +134,7 @@ impl Place {
         } else {
             share
         };
+
         Self {
             kind,
             number,
@@ -155,6 +157,7 @@ impl Place {
         let pin = SharePin::chosen(form.text(&first).to_owned(), holder).map_err(|weak| {
             Problem::because(&first, &weak, "Choose 4 to 48 digits, or several words.")
         })?;
+
         match SharePin::entered(form.text(&second).to_owned()) {
             Ok(again) if again.is_same_as(&pin) => Ok(Some(pin)),
             _ => Err(Problem::at(

@@ -1,4 +1,4 @@
-//! A holder makes a key, changes its passphrase, or checks a share. None of this signs anything for anybody else.
+//! A holder generates a key, changes its passphrase, or checks a share. None of this signs anything for anybody else.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -28,6 +28,7 @@ pub(crate) fn make_key() -> Step {
                     "Type your name with letters, digits and spaces.",
                 )
             })?;
+
             let passphrase = new_passphrase(form, &name)?;
             let key = HolderSecrets::generate(&name)
                 .map_err(|error| Problem::refusal(&error, "Use another browser."))?;

@@ -33,7 +33,7 @@ impl Problem {
         Self::at(field, format!("{} {advice}", sentence(&causes(cause))))
     }
 
-    /// A request that the holder cannot mend.
+    /// An error in a request, which the holder cannot fix.
     pub(crate) fn refusal(cause: &dyn Error, advice: &str) -> Self {
         Self {
             field: None,

@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 use crate::{Form, Problem};
 
-/// The script draws the parts in this order.
+/// One screen of the holder's page. The script draws its parts in this order.
 #[derive(Debug, Serialize)]
 pub struct Screen {
     pub title: String,

@@ -19,7 +19,7 @@ pub(super) struct Renewal<'a> {
     pub(super) plan: Option<&'a Plan>,
 }
 
-/// A renewal, as it is put to a current holder who brings a share.
+/// A renewal, as it is shown to a current holder who supplies a share.
 pub(super) struct Authorising<'a>(pub(super) &'a Renewal<'a>);
 
 /// The end of an interrupted change, for which the holders of a set give their shares and sign nothing.
@@ -48,6 +48,7 @@ impl Renewal<'_> {
             Some(first) => format!("a new user PIN on HSM {first}, and a new admin set"),
             None => "a new admin set".to_owned(),
         };
+
         let mut lines = vec![Line::text(format!(
             "{} uses its SO PIN for: {what}",
             self.authority
@@ -55,6 +56,7 @@ impl Renewal<'_> {
         lines.push(Line::entry("  HSM       ", serials.join(", ")));
         lines.push(Line::entry("  record    ", self.record.hash()));
         lines.extend(holders_of(set, holder));
+
         let old = self.current.roster().iter();
         let leaving = old.filter(|old| set.holder_by_key(&old.sign_key).is_none());
         let mut notes: Vec<_> = leaving
@@ -63,6 +65,7 @@ impl Renewal<'_> {
         if set.threshold() != self.current.threshold() {
             notes.push(format!("Until now it was {}.", self.current.threshold()));
         }
+
         let absent = waived.iter().filter_map(|index| set.holder(*index));
         notes.extend(absent.map(|absent| {
             format!(
@@ -75,6 +78,7 @@ impl Renewal<'_> {
                 .iter()
                 .map(|serial| format!("HSM {serial} keeps the old SO PIN.")),
         );
+
         if let Some(plan) = self.plan {
             lines.push(Line::hash("plan     ", plan.hash.as_bytes()));
         }
@@ -112,6 +116,7 @@ impl Matter for Authorising<'_> {
             current.epoch()
         ))];
         lines.extend(shown::roster(current.roster(), holder));
+
         lines.extend(self.0.describe(holder));
         lines.push(Line::text("You give your old share and sign this record."));
         lines.extend(self.0.shares_of(holder));
@@ -132,6 +137,7 @@ impl Matter for Finishing<'_> {
         let mut lines = vec![Line::text(what)];
         lines.push(Line::entry("  HSM       ", self.hsms.join(", ")));
         lines.extend(holders_of(self.newest, holder));
+
         lines.push(Line::text(format!(
             "You give your share of admin set {}, and sign nothing.",
             self.asked.epoch()

@@ -16,7 +16,7 @@ pub(super) struct Quorum {
 }
 
 impl Quorum {
-    /// Puts the secret together from the M shares that [`Stage::collect`] returns.
+    /// Reconstructs the secret from the M shares that [`Stage::collect`] returns.
     pub(super) fn combine(collector: Collector) -> Result<Self> {
         Ok(Self {
             holders: collector.accepted().map(participant).collect(),
@@ -57,6 +57,7 @@ impl<'a> Stage<'a> {
     ) -> Result<Collector> {
         let mut collector = chain.collector(number).ok_or_else(|| no_such_set(number))?;
         terminal::collect(self.prompter, &mut collector, matter, sign)?;
+
         if !collector.is_complete() {
             let need = collector.set().threshold().m();
             return Err(wanted.too_few(number, collector.have(), need));
@@ -86,6 +87,7 @@ impl Wanted {
                  if the HSM may already have it",
             ),
         };
+
         let message = format!(
             "only {have} of the {need} shares needed for admin set {number} were entered{so}"
         );
@@ -97,7 +99,7 @@ pub(super) fn no_such_set(number: u32) -> Error {
     failed(format!("there is no admin set number {number}"))
 }
 
-/// "alice, bob"
+/// Joins the holders' names, as in "alice, bob".
 pub(super) fn names<'a>(holders: impl IntoIterator<Item = &'a Participant>) -> String {
     let names: Vec<&str> = holders
         .into_iter()

@@ -156,6 +156,7 @@ pub(crate) fn run(command: AdminCommand) -> Result {
         AdminCommand::Finish(args) => args.machine.find()?,
     };
     let _owner = GiveBack::of(&machine.state_dir, &STATE_ENTRIES);
+
     match command {
         AdminCommand::Status(_) => run_status(&machine),
         AdminCommand::ResetPin(args) => run_reset(&machine, &args),
@@ -169,6 +170,7 @@ fn run_status(machine: &Machine) -> Result {
     let mut hsms = open_hsms(machine, state.chain())?;
     let (chain, standings) = standing(&state, &mut hsms)?;
     let set = chain.current();
+
     let mut lines = Vec::new();
     let mut values = Vec::new();
     for (hsm, standing) in hsms.iter_mut().zip(&standings) {
@@ -184,6 +186,7 @@ fn run_status(machine: &Machine) -> Result {
             PinState::Normal => String::new(),
             state => format!("; SO PIN: {state}"),
         };
+
         lines.push(format!("HSM {}: {agrees}{tries}", hsm.serial()));
         values.push(json!({
             "hsm": hsm.serial(),
@@ -194,6 +197,7 @@ fn run_status(machine: &Machine) -> Result {
             "user_pin": info.user_pin,
         }));
     }
+
     if is_json() {
         return print_json(&json!({
             "set_id": set.set_id(),
@@ -203,6 +207,7 @@ fn run_status(machine: &Machine) -> Result {
             "hsms": values,
         }));
     }
+
     println!(
         "admin set {}, number {}, {}",
         set.set_id(),
@@ -221,6 +226,7 @@ fn run_status(machine: &Machine) -> Result {
 fn run_reset(machine: &Machine, args: &ResetPinArgs) -> Result {
     let planned = Planned::read(&args.next)?;
     let mut prompter = prompter(&args.people, args.next.for_copies())?;
+
     let made = match &args.user_pin_out {
         Some(path) => Some((path, new_pin(path)?)),
         None => None,
@@ -230,6 +236,7 @@ fn run_reset(machine: &Machine, args: &ResetPinArgs) -> Result {
         (None, Some(file)) => PinSource::File(file.clone()).read()?,
         (None, None) => unreachable!("clap asks for one of the two"),
     };
+
     let action = AdminUse::ResetPin(pin);
     let used = use_pin(
         (machine, &args.next, &args.people),
@@ -255,6 +262,7 @@ fn run_reset(machine: &Machine, args: &ResetPinArgs) -> Result {
             return Err(error);
         }
     };
+
     let file = args.user_pin_out.as_ref().or(args.user_pin_file.as_ref());
     announce(&report, json!({ "user_pin_file": file }))?;
     if let Some(file) = file.filter(|_| !is_json()) {
@@ -280,6 +288,7 @@ fn run_finish(machine: &Machine, args: &FinishArgs) -> Result {
         Some(file) => Some(PinSource::File(file.clone()).read()?),
         None => None,
     };
+
     let mut prompter = match prompter(&args.people, ForCopies::default()) {
         Ok(prompter) => prompter,
         // Prompting is impossible, but may not be needed.
@@ -290,6 +299,7 @@ fn run_finish(machine: &Machine, args: &FinishArgs) -> Result {
             };
         }
     };
+
     let mut state = open_state(machine)?;
     let mut hsms = open_hsms(machine, state.chain())?;
     let opened = open_log(machine, state.chain())?;
@@ -313,6 +323,7 @@ fn run_finish(machine: &Machine, args: &FinishArgs) -> Result {
         last_try: last_try(args.people.spend_last_try),
     };
     let (chain, finished) = finish(order, prompter.as_mut())?;
+
     sign_log(machine, (&opened, state.chain()), &mut hsms);
     say_finished(&chain, &finished)
 }
@@ -330,6 +341,7 @@ fn say_finished(chain: &AdminChain, hsms: &[String]) -> Result {
     if is_json() {
         return print_json(&json!({ "settled": hsms }));
     }
+
     if hsms.is_empty() {
         let text = format!(
             "Nothing to finish: every HSM you named follows admin set {}, number {}. If you expected a later set, that \
@@ -399,6 +411,7 @@ fn use_pin(
         last_try: last_try(people.spend_last_try),
     };
     let report = perform(order, prompter)?;
+
     if !changes_user_pin {
         sign_log(machine, (&opened, state.chain()), &mut hsms);
     }
@@ -408,6 +421,7 @@ fn use_pin(
 /// Generates a random user PIN, and writes it to disk before any HSM receives it.
 fn new_pin(path: &Path) -> Result<Zeroizing<String>> {
     let pin = random_user_pin().map_err(|error| failed(error.to_string()))?;
+
     let mut line = Zeroizing::new(String::with_capacity(pin.len() + 1));
     line.push_str(&pin);
     line.push('\n');
@@ -430,6 +444,7 @@ fn announce(report: &AdminReport, more: Value) -> Result {
         }
         return print_json(&value);
     }
+
     match report.left_behind.is_empty() {
         true => {
             println!("\nGive each new share to its holder; the old shares no longer work:")
@@ -439,6 +454,7 @@ fn announce(report: &AdminReport, more: Value) -> Result {
     for path in &report.shares {
         println!("  {}", path.display());
     }
+
     for serial in &report.left_behind {
         let text = format!(
             "keep the old shares: HSM {serial} was left behind and still has the old SO PIN. You need them until \
@@ -447,6 +463,7 @@ fn announce(report: &AdminReport, more: Value) -> Result {
         );
         print_wrapped("Next: ", &text);
     }
+
     if !waived.is_empty() {
         let text = format!(
             "deliver the new shares to {}, who could not confirm.",

@@ -52,10 +52,12 @@ impl<'a> PlannedSet<'a> {
             usage("the plan has no [admin] table, so it does not say who gets the next admin set")
                 .remedy_is("name the next admin holders in a plan, and check it")
         })?;
+
         if plan.authority != manifest.authority {
             let message = format!("the plan is for another D-TA, {}", plan.authority);
             return Err(conflict(message).remedy_is("pass the plan that was written for this D-TA"));
         }
+
         if plan.follows != Some(current.set_id()) {
             let message = format!(
                 "the plan does not follow the current admin set, {}",
@@ -66,10 +68,12 @@ impl<'a> PlannedSet<'a> {
                  approved",
             ));
         }
+
         if let Some(both) = holder_who_approves(plan, manifest) {
             let message = format!("{both} is both an approver of this plan and a current holder");
             return Err(refused(message).remedy_is(HOLDER_APPROVES_REMEDY));
         }
+
         keep_from_approvers(plan.approval.as_ref(), state)?;
         Ok(next)
     }
@@ -80,7 +84,7 @@ pub(super) struct Deal<'a> {
     authority: &'a Name,
     plan: &'a SetPlan,
     out_dir: &'a Path,
-    /// Each seat with its share, in the order of the roster.
+    /// Each holder slot with its share, in the order of the roster.
     seats: Vec<(Seat<'a>, Share)>,
     /// The shares that were read back.
     collector: Collector,
@@ -88,7 +92,7 @@ pub(super) struct Deal<'a> {
     confirmations: BTreeMap<ShareIndex, AdminSignature>,
 }
 
-/// A new set that its holders can open.
+/// A new set whose holders have shown that they can decrypt their shares.
 pub(super) struct Fresh {
     pub(super) record: SignedAdminRecord,
     /// Reconstructed from the shares that were read back.
@@ -105,6 +109,7 @@ impl<'a> Deal<'a> {
         prompter: &mut dyn Prompter,
     ) -> Result<(Self, AdminRecord)> {
         let (set, values) = split_anew(chain, plan)?;
+
         let seat = |(index, holder)| Seat {
             set: SetKind::Admin,
             index,
@@ -117,6 +122,7 @@ impl<'a> Deal<'a> {
             .zip(&plan.holders)
             .map(seat)
             .collect();
+
         let waived = prompter.absent(&seats)?;
         for Seat { holder, .. } in seats.iter().filter(|seat| waived.contains(&seat.index)) {
             // A page counts only once its holder has read it back.
@@ -128,6 +134,7 @@ impl<'a> Deal<'a> {
                 return Err(PrompterError::Absent(holder.name.clone()).into());
             }
         }
+
         let with_share = |(seat, value): (Seat<'a>, ShareValue)| {
             let share = Share {
                 genesis: chain.authority(),
@@ -148,6 +155,7 @@ impl<'a> Deal<'a> {
             signatures: Vec::new(),
             confirmations: BTreeMap::new(),
         };
+
         let record = AdminRecord {
             v: Version1,
             authority: chain.authority(),
@@ -190,6 +198,7 @@ impl<'a> Deal<'a> {
         };
         let seats = self.seats.iter().map(|(seat, _)| *seat);
         let mut waiting: VecDeque<_> = seats.filter(is_awaited).collect();
+
         while let Some(seat) = waiting.pop_front() {
             let called = self.call(prompter, (seat, renewal), written);
             if !called.map_err(|error| not_taken(seat, error))? {
@@ -208,6 +217,7 @@ impl<'a> Deal<'a> {
     ) -> Result<Fresh> {
         let AdminRecord { set, waived, .. } = &renewal.record;
         stage.done(steps::deal(set.threshold(), set.set_id(), set.epoch()));
+
         let n = set.threshold().n();
         for (seat, share) in &self.seats {
             if waived.contains(&seat.index) {
@@ -217,6 +227,7 @@ impl<'a> Deal<'a> {
                 stage.done(steps::share(seat.index, n, &seat.holder.name));
             }
         }
+
         if !self.collector.is_complete() {
             let (have, need) = (self.collector.have(), set.threshold().m());
             let message = format!(
@@ -231,6 +242,7 @@ impl<'a> Deal<'a> {
                 refused(message).remedy_is("have M holders of the new set bring their keys")
             );
         }
+
         Ok(Fresh {
             secret: self.collector.combine().map_err(failed)?,
             record: SignedAdminRecord {
@@ -252,6 +264,7 @@ impl<'a> Deal<'a> {
             Err(PrompterError::Later) => return Ok(false),
             called => called?,
         };
+
         match forgive_no(&key, prompter.turn().take(&key, renewal))? {
             Some(agreed) => self.hand_over(prompter, &agreed, written).map(|()| true),
             None => Ok(false),
@@ -269,11 +282,13 @@ impl<'a> Deal<'a> {
         let mut seats = self.seats.iter();
         let own = seats.find(|(seat, _)| seat.holder.sign_key == key.public().sign_key);
         let (seat, share) = own.ok_or_else(|| cannot_sign(NotAHolder))?;
+
         let copies = self.make_copies(share, *seat, key, prompter, written)?;
         let mut offer = |copy: &OpenedShare| self.collector.offer(seat.index, copy.encoded());
         if !copies.first().is_some_and(|copy| offer(copy).is_accepted()) {
             return Err(differs(seat.index).remedy_is(CHECK_MEDIUM));
         }
+
         let confirmation = confirm_share(agreed).map_err(cannot_sign)?;
         self.confirmations.insert(seat.index, confirmation);
         Ok(())
@@ -303,6 +318,7 @@ impl<'a> Deal<'a> {
             copy.hand_over(written, |printed| prompter.read_page(seat, printed))
                 .map_err(|error| not_handed_over(seat.index, error))
         };
+
         (1..=self.plan.copies).map(make).collect()
     }
 
@@ -319,6 +335,7 @@ impl<'a> Deal<'a> {
             )
             .context(CANNOT_WRITE_SHARE)?;
             written.push(path.clone());
+
             files::forget_cached(&path);
             files::read_secret(&path, sharefile::LONGEST_FILE)?;
         }
@@ -335,6 +352,7 @@ fn split_anew(chain: &AdminChain, plan: &SetPlan) -> Result<(SetDescription, Vec
     let epoch = chain
         .next_epoch()
         .ok_or_else(|| failed("the limit on the number of admin sets has been reached"))?;
+
     let secret = QuorumSecret::random(rng);
     let (values, commitments) = split(&secret, plan.threshold, rng);
     let set = plan.describe(SetId::random(rng), epoch, commitments);
@@ -351,6 +369,7 @@ fn not_taken(seat: Seat<'_>, error: Error) -> Error {
     ) {
         return error;
     }
+
     let name = &seat.holder.name;
     let message = format!(
         "{name} has not taken a new share, so the SO PIN was not put together; the old shares are still the valid ones"
@@ -385,6 +404,7 @@ pub(super) fn refuse_stray_copies(prompter: &dyn Prompter, plan: &SetPlan) -> Re
         let stray = copies.iter().find(|copy| !is_planned(copy))?;
         Some((stray.holder.to_name(), stray.number))
     };
+
     let message = if let Some((holder, copy)) = stray(&prompter.pins_given()) {
         format!(
             "a PIN was given for copy {copy} of the share for {holder}, but the new set has no such copy"
@@ -394,11 +414,13 @@ pub(super) fn refuse_stray_copies(prompter: &dyn Prompter, plan: &SetPlan) -> Re
     } else {
         return Ok(());
     };
+
     let remedy = "check the holders' names and the number of copies; nothing was changed";
     Err(usage(message).remedy_is(remedy))
 }
 
-/// Checks that every copy can be sealed, before the SO PIN is assembled. An absent holder's share needs the plugin too.
+/// Checks that every copy can be encrypted, before the SO PIN is reconstructed. An absent holder's share needs the
+/// plugin too.
 pub(super) fn check_hardware_keys(prompter: &dyn Prompter, plan: &SetPlan) -> Result {
     if prompter
         .papers_ordered()
@@ -407,6 +429,7 @@ pub(super) fn check_hardware_keys(prompter: &dyn Prompter, plan: &SetPlan) -> Re
     {
         return Err(PaperError::PluginRecipient.into());
     }
+
     Ok(try_plugins(plan)?)
 }
 

@@ -32,8 +32,8 @@ pub struct Finish<'a> {
     /// The HSMs to check.
     pub hsms: &'a mut [AdminHsm],
     pub check_owner: CheckOwner<'a>,
-    /// The original SO PIN, from before any set. Needed after an interrupted founding, or for an HSM that is new to the
-    /// D-TA.
+    /// The original SO PIN, from before any set. Needed after an interrupted initial ceremony, or for an HSM that is
+    /// new to the D-TA.
     pub first_pin: Option<Pin>,
     /// Whether to use an HSM's last remaining PIN attempt.
     pub last_try: LastTry,
@@ -48,10 +48,12 @@ pub fn finish(order: Finish<'_>, prompter: &mut dyn Prompter) -> Result<(AdminCh
     let (chain, standings) = standing(order.state, order.hsms)?;
     // Store records that only an HSM has, as happens after an older disk is restored.
     order.state.keep_admin_records(&chain)?;
+
     let unsettled = standings.iter().filter(|it| !it.is_settled()).count();
     if unsettled == 0 {
         return Ok((chain, Vec::new()));
     }
+
     let mut running = Running {
         stage: Stage::new(prompter, 1 + unsettled),
         chain: &chain,
@@ -59,6 +61,7 @@ pub fn finish(order: Finish<'_>, prompter: &mut dyn Prompter) -> Result<(AdminCh
         before: Vec::new(),
         order,
     };
+
     let mut finished = Vec::new();
     for (at, standing) in standings.iter().enumerate() {
         if !standing.is_settled() {
@@ -89,10 +92,12 @@ impl Running<'_> {
             self.announce(self.chain.number(), &quorum)?;
             self.newest = Some(quorum);
         }
+
         let serial = self.order.hsms[at].serial().to_owned();
         let device = self.order.hsms[at].device_serial().to_owned();
         let to = self.pin_of_newest(&device);
         let in_force = self.may_be_in_force(standing) && self.is_in_force(at, &to)?;
+
         if !in_force {
             let from = self.pin_before(standing.before(), &device)?;
             let change = Change {
@@ -106,16 +111,18 @@ impl Running<'_> {
             };
             self.order.hsms[at].change(&change, || Ok(()))?;
         }
+
         let record = self.chain.records().last();
         let entry = renewed(record, self.chain.current(), &serial);
         append(self.order.log, entry)?;
         let number = self.chain.number();
         self.order.state.note_admin_number(&serial, number)?;
+
         self.stage.done(steps::settled(&serial, number, in_force));
         Ok(serial)
     }
 
-    /// Whether the newest set's PIN is worth a try. If neither disk nor HSM records a set, `first_pin` decides: by
+    /// Whether the newest set's PIN is worth an attempt. If neither disk nor HSM records a set, `first_pin` decides: by
     /// giving it, the operator says that no set ever held this HSM's PIN.
     fn may_be_in_force(&self, standing: &Standing) -> bool {
         standing.may_follow_newest() || (standing.is_unknown() && self.order.first_pin.is_none())
@@ -152,6 +159,7 @@ impl Running<'_> {
                 .remedy_is("pass the HSM's original SO PIN with --so-pin-file")
             });
         }
+
         let set = self.chain.set(number).ok_or_else(|| no_such_set(number))?;
         let known = self.before.iter().position(|(of, _)| *of == number);
         let at = match known {
@@ -164,6 +172,7 @@ impl Running<'_> {
                 self.before.len() - 1
             }
         };
+
         Ok(so_pin(&self.before[at].1.secret, set, serial))
     }
 
@@ -203,6 +212,7 @@ impl Running<'_> {
                 holders: quorum.holders.clone(),
             },
         )?;
+
         self.stage
             .done(steps::shares(&names(&quorum.holders), number));
         Ok(())

@@ -64,6 +64,7 @@ impl MachineArgs {
             .site
             .map(|site| site.path("authority", "anchor_dir"))
             .transpose()?;
+
         Ok(Machine {
             state_dir: disk.state_dir,
             hsm_config: disk.hsm_config,
@@ -101,6 +102,7 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> Result<OpenL
         ..Options::default()
     };
     let key = verifier_of_all(chain, node_of(chain));
+
     let mut pin_in_doubt = false;
     let directory = machine.state_dir.join(AUDIT_DIR);
     let opened = Log::open_with(&directory, &key, options, |entry, weight| {
@@ -113,6 +115,7 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> Result<OpenL
         }
     });
     let (log, recovered) = opened.with_exit(Exit::Conflict)?;
+
     let awaits_first_unlock = log.pending_restore(&recovered)?.is_some();
     log.name_unsigned()?;
     Ok(OpenLog {
@@ -133,6 +136,7 @@ pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> Result<Vec<
             let message = format!("HSM {} is named twice", token.serial);
             return Err(usage(message));
         }
+
         let officer = spawn_officer(path, &token, Vec::new())?;
         hsms.push(match (config.replaces_serial, config.token_serial) {
             (None, _) => AdminHsm::new(officer),
@@ -149,6 +153,7 @@ pub(super) fn open_hsms(machine: &Machine, chain: &ManifestChain) -> Result<Vec<
             }
         });
     }
+
     Ok(hsms)
 }
 
@@ -165,6 +170,7 @@ fn token_of(path: &Path, config: &Config, chain: &ManifestChain) -> Result<Token
                 .as_ref()
                 .is_none_or(|serial| serial == key.hsm.as_str())
     });
+
     match (fitting.next(), fitting.next()) {
         (Some(key), None) => Ok(TokenId {
             label: config.token_label.clone(),
@@ -191,7 +197,7 @@ fn token_of(path: &Path, config: &Config, chain: &ManifestChain) -> Result<Token
 }
 
 /// Signs the log while it is still open, if the user can log in. Otherwise the authority signs it at its next start.
-/// Never tries a user PIN that may be wrong: a PIN try is worth more than an early signature.
+/// Never tries a user PIN that may be wrong: a PIN attempt is worth more than an early signature.
 pub(super) fn sign_log(
     machine: &Machine,
     (opened, chain): (&OpenLog, &ManifestChain),
@@ -205,17 +211,20 @@ pub(super) fn sign_log(
         );
         return;
     }
+
     let user_pin = hsms
         .first_mut()
         .map(|hsm| hsm.look().map(|info| info.user_pin));
     if opened.pin_failed.get() || !matches!(user_pin, Some(Ok(PinState::Normal))) {
         return;
     }
+
     let Ok(child) = spawn_hsm(&machine.hsm_config) else {
         return;
     };
     let client = child.client();
     let node = node_of(chain).node.clone();
+
     let signed = opened
         .log
         .checkpoint(|bytes: &[u8]| -> Result<Vec<u8>, HsmError> {

@@ -4,7 +4,7 @@
 //!
 //! 1. Collects M shares, checking each as it is entered.
 //! 2. Checks their secret against the set's commitment, before any HSM sees anything.
-//! 3. Deals a new set. Its shares are sealed, written, read back and confirmed.
+//! 3. Deals a new set. Its shares are encrypted, written, read back and confirmed.
 //! 4. Has the M holders sign the record of the new set.
 //! 5. Logs in once per HSM, does the requested work and changes the SO PIN.
 //!

@@ -4,8 +4,8 @@
 //! Only the token's user can read the anchor and the checkpoint, and the admin set exists for the day when the user
 //! cannot log in. So the check only warns if the user PIN is lost, locked or in doubt.
 //!
-//! The check must not cost a try of the user PIN. It logs in only to the first HSM, and only after the holders have
-//! agreed. If the PIN is wrong, `reset-pin` then replaces it, and the other commands leave out their login to sign the
+//! The check must not use up an attempt at the user PIN. It logs in only to the first HSM, and only after the holders
+//! have agreed. If the PIN is wrong, `reset-pin` then replaces it, and the other commands skip their login to sign the
 //! log. The check reaches each further HSM through that HSM's running `dta hsm`, which has logged in already.
 
 use std::path::Path;
@@ -22,10 +22,11 @@ use super::AdminHsm;
 use super::machine::{Machine, OpenLog};
 use crate::cli::spawn::spawn_for_trial;
 
-/// Refuses HSMs that are not this machine's. It runs after the holders' turns, before an SO PIN is put together.
+/// A check that refuses HSMs which are not this machine's. It runs after the holders' turns, before an SO PIN is
+/// reconstructed.
 pub type CheckOwner<'a> = &'a dyn Fn(&ManifestChain, &mut [AdminHsm]) -> Result;
 
-/// A machine that is about to change PINs.
+/// Checks that this machine owns the tokens whose PINs it is about to change.
 pub(super) struct Claimant<'a> {
     pub(super) machine: &'a Machine,
     pub(super) opened: &'a OpenLog,
@@ -89,10 +90,12 @@ impl Claimant<'_> {
                 "after reset-pin, pin_file may have the old user PIN".to_owned(),
             ));
         }
+
         let tries = hsm.look()?.user_pin;
         if tries != PinState::Normal {
             return Ok(Some(format!("the user PIN was not tried ({tries})")));
         }
+
         let settings = Config::read(config)?;
         if let Err(error) = settings.pin_file.read() {
             return Ok(Some(error.to_string()));
@@ -110,6 +113,7 @@ impl Claimant<'_> {
                 Err(error) => return Ok(Some(error.to_string())),
             },
         };
+
         let token = match client.token_info() {
             Ok(info) => info.id(),
             Err(error) if is_about_the_pin(&error) => {
@@ -120,6 +124,7 @@ impl Claimant<'_> {
             }
             Err(error) => return Err(error.into()),
         };
+
         if token.serial != hsm.serial() {
             let message = format!(
                 "the dta hsm of {} serves another token, {token}",

@@ -37,6 +37,7 @@ pub(super) fn prompter(people: &People, copies: ForCopies<'_>) -> Result<Box<dyn
     if asks {
         return Ok(Box::new(AdminTerminal::begin(papers)?));
     }
+
     let named = Named {
         keys: people.holder_keys.clone(),
         shares: share_pins(&people.shares, &people.share_pins)?,
@@ -52,6 +53,7 @@ pub(super) fn prompter(people: &People, copies: ForCopies<'_>) -> Result<Box<dyn
             at_hand(named, passphrases, screens::print_step)?.telling(screens::print_judgement_of)
         }
     };
+
     let pins = copy_args::pins(copies.pin_files, Dealt::Admin)?;
     Ok(Box::new(prompter.with_pins(pins).with_papers(papers)))
 }

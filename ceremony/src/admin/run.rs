@@ -31,7 +31,7 @@ use crate::terminal::Prompter;
 pub enum AdminUse {
     /// Only deal a new set.
     Renew,
-    /// Set this user PIN on the order's first HSM.
+    /// Set this user PIN on the request's first HSM.
     ResetPin(Pin),
 }
 
@@ -107,6 +107,7 @@ pub fn perform(order: Order<'_>, prompter: &mut dyn Prompter) -> Result<AdminRep
     let stage = Stage::new(prompter, 0);
     let mut unneeded = Vec::new();
     let done = Run { stage, order }.perform(&mut unneeded);
+
     for path in unneeded {
         // These shares open nothing, so a failed removal is harmless.
         let _ = fs::remove_file(path);
@@ -135,6 +136,7 @@ impl Run<'_> {
                 return Err(conflict(message).remedy_is(FINISH));
             }
         }
+
         let plan = match self.order.planned {
             Some(planned) => planned.next(chain.current(), self.order.state)?.clone(),
             None => same_again(chain.current(), self.order.copies)?,
@@ -145,6 +147,7 @@ impl Run<'_> {
         refuse_stray_copies(self.stage.prompter, &plan)?;
         check_hardware_keys(self.stage.prompter, &plan)?;
         self.stage.total = steps::count(self.order.hsms.len(), &plan, approval);
+
         for hsm in &mut *self.order.hsms {
             let info = hsm.look()?;
             info.check_length(SoPin::LENGTH, "security officer's")?;
@@ -152,6 +155,7 @@ impl Run<'_> {
                 info.check_length(pin.length(), "user")?;
             }
         }
+
         // Show who gets the next set before anybody gives a share.
         let (set, next) = (steps::in_force(&chain), to_be(&plan, chain.current()));
         self.stage
@@ -178,18 +182,23 @@ impl Run<'_> {
             left_behind: self.order.left_behind,
             plan: paper,
         };
+
         let old_shares = self.stage.collect(
             (&chain, chain.number()),
             Wanted::Newest,
             &Authorising(&renewal),
             |prompter, agreed| deal.authorise(prompter, agreed, written),
         )?;
-        // An SO PIN that was put together must be replaced. So it stays apart while a holder can still say no.
+
+        // An SO PIN that was reconstructed must be replaced. So the shares are not combined while a holder can still
+        // refuse.
         deal.call_the_rest(self.stage.prompter, &renewal, written)?;
         (self.order.check_owner)(self.order.state.chain(), self.order.hsms)?;
+
         let old = Quorum::combine(old_shares)?;
         self.announce(&chain, &old)?;
         self.check_pin(&chain, &old)?;
+
         let dealt = deal.complete(&mut self.stage, &renewal, written);
         let fresh = dealt
             .and_then(|fresh| {
@@ -197,6 +206,7 @@ impl Run<'_> {
                 Ok(fresh)
             })
             .map_err(|error| self.not_renewed(&before, error))?;
+
         // Once the record may be on disk, nobody could finish without the new shares.
         let mut shares = std::mem::take(written);
         // The holders came in any order, and the report follows the roster.
@@ -207,8 +217,10 @@ impl Run<'_> {
             .map_err(record_unsure)?;
         self.stage
             .done(steps::record(chain.number(), &names(&old.holders)));
+
         self.change((&before, &chain), &old, &fresh)
             .map_err(|error| error.context(Interrupted).remedy_is(FINISH))?;
+
         let waived = waived(&fresh.record);
         let unconfirmed: Vec<&str> = waived.iter().map(Name::as_str).collect();
         let set = steps::in_force(&chain);
@@ -233,6 +245,7 @@ impl Run<'_> {
         let Some(key) = keys.iter().find(|key| !named(key.hsm.as_str())) else {
             return Ok(());
         };
+
         let message = format!(
             "HSM {} belongs to this D-TA but was not passed; it would keep the old admin set's SO PIN",
             key.hsm
@@ -276,6 +289,7 @@ impl Run<'_> {
                 .collect(),
         };
         append(self.order.log, entry)?;
+
         self.stage
             .done(steps::shares(&names(&old.holders), chain.number()));
         Ok(())
@@ -316,6 +330,7 @@ impl Run<'_> {
         let record = &fresh.record;
         let set = &record.record.set;
         let number = record.record.number();
+
         // Only the first HSM gets the user PIN.
         let mut user_pin = action.user_pin();
         for hsm in hsms.iter_mut() {
@@ -333,8 +348,10 @@ impl Run<'_> {
                 hsm: serial.clone(),
             };
             hsm.change(&change, || append(log, reset))?;
+
             append(log, renewed(Some(record), set, &serial))?;
             state.note_admin_number(&serial, number)?;
+
             let user_pin = match user_pin.take() {
                 Some(pin) => {
                     hsm.check_user_pin(pin)?;
@@ -391,6 +408,7 @@ pub(crate) fn put_first_in_force(
         user_pin: None,
         last_try: first.last_try,
     };
+
     hsm.change(&change, || Ok(()))?;
     append(log, renewed(None, first.set, &serial))?;
     Ok(state.note_admin_number(&serial, number)?)
@@ -415,19 +433,22 @@ pub(super) fn renewed(
     }
 }
 
-/// "ann, bea, dora (new), without cleo". A holder is new if their key is not in the current set.
+/// Lists the next holders, as in "ann, bea, dora (new), without cleo". A holder is new if their key is not in the
+/// current set.
 fn to_be(plan: &SetPlan, current: &SetDescription) -> String {
     let holder = |holder: &PlannedHolder| match current.holder_by_key(&holder.sign_key) {
         Some(known) if known.name.as_str() == holder.name.as_str() => holder.name.to_string(),
         _ => format!("{} (new)", holder.name),
     };
     let holders: Vec<String> = plan.holders.iter().map(holder).collect();
+
     let stays = |old: &&Holder| {
         let mut holders = plan.holders.iter();
         holders.any(|next| next.sign_key == old.sign_key)
     };
     let gone = current.roster().iter().filter(|old| !stays(old));
     let gone: Vec<&str> = gone.map(|old| old.name.as_str()).collect();
+
     match gone.is_empty() {
         true => holders.join(", "),
         false => format!("{}, without {}", holders.join(", "), gone.join(", ")),

@@ -31,6 +31,7 @@ impl Script {
             return Err(NoScript::NoSet(SetKind::Admin));
         }
         let next = plan.admin.as_ref().ok_or(NoScript::NoAdminTable)?;
+
         let title = match what {
             OfficerUse::ResetPin => "Script for a new user PIN",
             OfficerUse::Renew => "Script for a new admin set",
@@ -78,6 +79,7 @@ fn roles(what: OfficerUse, plan: &Plan, next: &SetPlan) -> Section {
             "new",
         ),
     };
+
     let mut around = Vec::new();
     if what == OfficerUse::Renew {
         around.push(to_do(
@@ -105,11 +107,13 @@ fn materials(what: OfficerUse, in_force: &Manifest) -> Section {
         ),
         to_do("pens, envelopes, and a copy of this script for each witness"),
     ]);
+
     if what == OfficerUse::ResetPin {
         own.push(to_do(
             "a place for the new user PIN that only dta hsm can read",
         ));
     }
+
     parts::materials(own, None)
 }
 
@@ -129,6 +133,7 @@ fn before(what: OfficerUse, plan: &Plan) -> Section {
         ));
         entries.push(to_do(parts::COMPARE_WORDS));
     }
+
     entries.extend(parts::approved(approval_of(what, plan)));
     entries.extend([
             to_do("the authority and every dta hsm on these tokens are stopped"),
@@ -141,6 +146,7 @@ fn before(what: OfficerUse, plan: &Plan) -> Section {
                 "each holder reads out their signing key from their own paper; it matches the one under Roles",
             ),
     ]);
+
     Section {
         title: "Before using the SO PIN",
         entries,
@@ -161,6 +167,7 @@ fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest)
         ),
         OfficerUse::Renew => ("renew --site NAME --plan plan.toml", UserPin::AsBefore),
     };
+
     let mut entries = vec![to_do(format!(
         "command: dta ceremony admin {command} --out DIR{others}{approvals}"
     ))];
@@ -174,6 +181,7 @@ fn steps(what: OfficerUse, (plan, next): (&Plan, &SetPlan), in_force: &Manifest)
         )));
         (keyboard, step.line)
     })));
+
     Section {
         title: "Using the SO PIN: each line as the screen shows it",
         entries,
@@ -193,11 +201,13 @@ fn after(what: OfficerUse, next: &SetPlan) -> Section {
             "the new user PIN is in the pin_file named in hsm.toml, and nowhere else",
         ));
     }
+
     entries.extend(taken("new ", [(SetKind::Admin, next)]));
     entries.extend([
         to_do("the shares of the previous set are destroyed"),
         to_do("dta hsm and the authority are started; M unlock holders unlock the authority"),
     ]);
+
     Section {
         title: "Afterwards",
         entries,
@@ -211,6 +221,7 @@ fn exceptions(what: OfficerUse) -> Section {
         }
         OfficerUse::Renew => "that completes the renewal",
     };
+
     parts::exceptions([
         (
             "A share is refused",

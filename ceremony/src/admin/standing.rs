@@ -63,9 +63,11 @@ pub fn standing(state: &StateDir, hsms: &mut [AdminHsm]) -> Result<(AdminChain, 
     for hsm in &mut *hsms {
         hsm.extend(&mut chain)?;
     }
+
     let disk = state.admin_numbers()?;
     let newest = chain.number();
     let known = |number: &u32| *number <= newest;
+
     let mut standings = Vec::new();
     for hsm in hsms {
         // What the disk and the copied records say is about the device that this one replaces.
@@ -81,6 +83,7 @@ pub fn standing(state: &StateDir, hsms: &mut [AdminHsm]) -> Result<(AdminChain, 
             begun: has_history && hsm.has_begun(&chain)?,
         });
     }
+
     Ok((chain, standings))
 }
 

@@ -33,14 +33,17 @@ pub(crate) fn sequence(
 ) -> Vec<Step> {
     let threshold = next.threshold;
     let hsms = || manifest.hsm_keys.iter().map(|key| &key.hsm);
+
     let mut steps = vec![standing(&holds(BLANK, BLANK, BLANK), BLANK, threshold)];
     steps.extend(approval.map(|approval| approvals(BLANK, approval.m)));
     steps.push(shares(BLANK, BLANK));
     steps.extend(hsms().map(|hsm| check(hsm, BLANK)));
+
     steps.push(deal(threshold, BLANK, BLANK));
     let holders = threshold.indexes().zip(&next.holders);
     steps.extend(holders.map(|(index, holder)| share(index, threshold.n(), &holder.name)));
     steps.push(record(BLANK, BLANK));
+
     // Only the first HSM gets the user PIN.
     let pins = std::iter::once(user_pin).chain(std::iter::repeat(UserPin::AsBefore));
     steps.extend(hsms().zip(pins).map(|(hsm, pin)| change(hsm, pin)));
@@ -107,7 +110,7 @@ pub(super) fn done(set: &str, waived: &str) -> Step {
     Step::new("done", line)
 }
 
-/// `finish` has brought an HSM to the newest set.
+/// The step in which `finish` has moved an HSM to the newest set.
 pub(super) fn settled(serial: &str, number: u32, already: bool) -> Step {
     let how = match already {
         true => "was already active",

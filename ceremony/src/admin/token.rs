@@ -66,11 +66,12 @@ impl AdminHsm {
         Ok(self.replacement.is_some() && self.note(authority)?.is_none())
     }
 
-    /// Refuses a replacement device that still has its own SO PIN. A set's PIN would cost it a try.
+    /// Refuses a replacement device that still has its own SO PIN. A set's PIN would use up one of its attempts.
     pub(super) fn refuse_new_device(&mut self, authority: AuthorityId) -> Result {
         if !self.is_new_device(authority)? {
             return Ok(());
         }
+
         let message = format!(
             "the device {} replaces HSM {}, and still has its own SO PIN; no PIN was tried",
             self.device_serial(),
@@ -157,6 +158,7 @@ impl AdminHsm {
         } = *change;
         let note_label = self.note_label(authority);
         let is_new_device = self.is_new_device(authority)?;
+
         let mut missing = Vec::new();
         for record in change.records {
             let label = admin_record_label(&authority, record.record.number());
@@ -165,6 +167,8 @@ impl AdminHsm {
                 missing.push((label, json));
             }
         }
+
+        // Record the intended change on the token before any PIN changes, so that an interrupted run can be finished.
         let mut session = self.officer.log_in(change.from, change.last_try)?;
         for (label, json) in &missing {
             session.put_note(label, json)?;
@@ -172,10 +176,12 @@ impl AdminHsm {
         if change.records.is_empty() || is_new_device {
             session.put_note(&note_label, &AdminNote::new(authority, 0).encode())?;
         }
+
         if let Some(pin) = change.user_pin {
             session.set_user_pin(pin)?;
             user_pin_set()?;
         }
+
         session.set_so_pin(change.to)?;
         session.put_note(&note_label, &AdminNote::new(authority, number).encode())?;
         Ok(())
@@ -221,6 +227,7 @@ pub fn random_user_pin() -> Result<Zeroizing<String>, getrandom::Error> {
     const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
     let mut bytes = Zeroizing::new([0; 24]);
     getrandom::fill(&mut *bytes)?;
+
     let mut pin = Zeroizing::new(String::with_capacity(bytes.len()));
     for byte in bytes.iter() {
         // 32 symbols, so 5 bits of each byte choose one without bias.

@@ -1,4 +1,4 @@
-//! The parts of a change's screens that both kinds share.
+//! The progress output that a reshare and a change of HSMs share.
 
 use operator_protocol::change::ChangeRequest;
 use operator_protocol::operator::AcceptedShare;

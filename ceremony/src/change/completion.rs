@@ -1,4 +1,4 @@
-//! The end of a change: the authority commits, and the tool verifies its reply and writes the papers.
+//! The end of a change: the authority commits, and the tool verifies its reply and writes the ceremony documents.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use super::driver::Change;
 use super::outputs::{self, make_directory};
 use crate::cli::last_plan;
 
-/// A change whose papers can be written.
+/// Commits a change and writes its documents.
 pub(super) struct Completion<'a, C: Change> {
     change: &'a C,
     request: &'a ChangeRequest,
@@ -26,13 +26,14 @@ pub(super) struct Done<Transcript> {
 }
 
 impl<'a, C: Change> Completion<'a, C> {
-    /// Checks, before anything is committed, that nothing is in the way of the papers.
+    /// Checks, before anything is committed, that no existing file is in the way of the documents.
     pub(super) fn prepare(change: &'a C, request: &'a ChangeRequest) -> Result<Self> {
         C::PAPERS.refuse_existing(change.out()?, &request.chain)?;
         let plan = C::Plan::read(&request.plan).map_err(|mistakes| {
             let message = format!("the authority's plan is invalid: {mistakes}");
             Error::new(Exit::Refused, message)
         })?;
+
         make_directory(change.out()?)?;
         Ok(Self {
             change,
@@ -44,6 +45,7 @@ impl<'a, C: Change> Completion<'a, C> {
     pub(super) fn commit(&self) -> Result<Done<C::Transcript>> {
         let unsure = self.change.if_unsure(self.request, &self.plan);
         let reply: ChangeDone<_> = self.change.socket().commit(C::OPERATIONS.commit, unsure)?;
+
         let chain = verify_chain(reply.papers.chain.clone())?;
         let wanted = &self.request.proposal.proposal.manifest;
         if chain.current() != wanted || chain.authority_id() != self.request.chain.authority_id() {

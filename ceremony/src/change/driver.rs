@@ -1,5 +1,5 @@
-//! The commands that a reshare and a change of HSMs share: open it, send the request, take answers, show who is missing,
-//! commit or abort, and write the papers.
+//! The commands that a reshare and a change of HSMs share: open it, send the request, take answers, show who is
+//! missing, commit or abort, and write the ceremony documents.
 
 use std::path::{Path, PathBuf};
 
@@ -35,7 +35,7 @@ pub(super) trait Change {
 
     const NAME: &str;
     const ABORTED: &str;
-    /// What holds once it is committed.
+    /// The message that says that the change is committed.
     const DONE: &str;
     const REQUEST: Armoured;
     const PAPERS: PaperKind;
@@ -56,7 +56,7 @@ pub(super) trait Change {
     fn submit(&self, answer: &[u8]) -> Result<Self::Progress>;
     /// Shows who has answered, and what is missing.
     fn show(request: &ChangeRequest, progress: &Self::Progress);
-    /// Has the authority commit, and writes the papers.
+    /// Has the authority commit, and writes the documents.
     fn commit(&self, open: &Open<Self::Progress>) -> Result;
     /// How to find out whether a commit without a reply took effect.
     fn if_unsure(&self, request: &ChangeRequest, plan: &Self::Plan) -> String;
@@ -67,7 +67,7 @@ pub(super) trait Change {
     ) -> Result;
 }
 
-/// The operations of the operator socket that each kind of change has its own of.
+/// The operations of the operator socket that differ between the kinds of change.
 pub(super) struct Operations {
     pub(super) get: Op,
     pub(super) commit: Op,
@@ -224,11 +224,11 @@ pub(super) fn join<C: Change>(change: &C) -> Result<Open<C::Progress>> {
     })
 }
 
-/// Where the holders at a terminal begin.
+/// Whether the holders at a terminal join an open change or start a new one.
 pub(super) enum Start<Progress> {
     /// The change is open for remote holders.
     Joined(Box<Open<Progress>>),
-    /// This operation will open it.
+    /// No change is open yet. This operation will open one.
     Anew(Box<Op>),
 }
 
@@ -262,6 +262,7 @@ impl<Progress: DeserializeOwned> Start<Progress> {
             Self::Joined(open) => return Ok(*open),
             Self::Anew(op) => socket.call(*op)?,
         };
+
         let open = Open::of(socket, reply).and_then(|open| {
             open.request.compare_plan(text)?;
             Ok(open)
@@ -305,10 +306,12 @@ fn open<C: Change>(change: &C) -> Result {
     if !is_json() {
         print_notices(&notices);
     }
+
     let reply: ChangeReply<C::Progress> = change.socket().call(op)?;
     if is_json() {
         return print_json(&json!({ "session": reply.session, "proposal": reply.proposal }));
     }
+
     let open = Open::of(change.socket(), reply)?;
     C::show(&open.request, &open.progress);
     let how = format!(
@@ -327,13 +330,15 @@ fn show<C: Change>(request: &ChangeRequest, progress: &C::Progress) -> Result {
     Ok(())
 }
 
-/// Writes the papers that the authority kept.
+/// Writes the documents that the authority has stored.
 fn write_papers<C: Change>(change: &C) -> Result {
     let out = change.out()?;
     let kept: Papers<C::Transcript> = change.socket().call(C::OPERATIONS.papers)?;
     let chain = verify_chain(kept.chain.clone())?;
+
     make_directory(out)?;
     let files = outputs::write(out, &chain, &kept)?;
+
     if is_json() {
         return print_json(&json!({ "files": files }));
     }
@@ -346,6 +351,7 @@ fn write_papers<C: Change>(change: &C) -> Result {
 pub(super) fn abort<C: Change>(socket: &SocketArgs) -> Result {
     let report: Aborted = socket.call(C::OPERATIONS.abort)?;
     warn_of_keys(&report);
+
     if is_json() {
         return print_json(&report);
     }

@@ -1,4 +1,4 @@
-//! Changes of the manifest of a running D-TA: new holders, or an HSM more or less.
+//! Changes to the manifest of a running D-TA: a reshare, or adding or removing an HSM.
 
 mod board;
 mod completion;

@@ -1,4 +1,4 @@
-//! The papers (output files) of a change of holders or HSMs: their names, the guard against overwriting, and the
+//! The documents (output files) of a change of holders or HSMs: their names, the guard against overwriting, and the
 //! follow-up steps.
 
 use std::fs::DirBuilder;
@@ -39,7 +39,7 @@ impl PaperKind {
         names
     }
 
-    /// Refuses a directory that already has the next change's papers, before any prompt.
+    /// Refuses a directory that already has the next change's documents, before any prompt.
     pub(crate) fn refuse_existing(self, out: &Path, chain: &ManifestChain) -> Result {
         let mut paths = self.paths(out, chain.manifests().len() + 1);
         Ok(paths.try_for_each(|path| files::refuse_existing(&path))?)
@@ -50,7 +50,7 @@ impl PaperKind {
     }
 }
 
-/// Writes all papers to `out`. If any of them exists, writes none. Void shares in `out` are put aside first.
+/// Writes all documents to `out`. If any of them exists, writes none. Void shares in `out` are moved aside first.
 pub(super) fn write(
     out: &Path,
     chain: &ManifestChain,
@@ -66,16 +66,19 @@ pub(super) fn write(
             "the authority's transcript refers to a manifest that the authority does not have";
         Error::new(Exit::Refused, message)
     })?;
+
     let mut manifest = chain.manifests()[at].to_json();
     manifest.push(b'\n');
     let (kind, keys) = match &papers.verifier_key {
         None => (PaperKind::Reshare, Vec::new()),
         Some(keys) => (PaperKind::Hsms, keys.as_bytes().to_vec()),
     };
+
     let paths: Vec<_> = kind.paths(out, at + 1).collect();
     paths
         .iter()
         .try_for_each(|path| files::refuse_existing(path))?;
+
     for (path, bytes) in paths
         .iter()
         .zip([manifest, papers.transcript.to_bytes(), keys])

@@ -8,7 +8,7 @@ use cli_support::console;
 
 use crate::failure::{Failure, InTheWay};
 
-/// Leaves room for ` \` within 80 columns.
+/// The width of a printed command. It leaves room for ` \` within 80 columns.
 const COLUMNS: usize = 77;
 
 /// Reports what was removed, what is left and how to continue, and returns the error. Prints nothing if nothing was
@@ -17,6 +17,7 @@ pub(crate) fn say_aftermath(failure: Failure, directories: [&Path; 2]) -> Error 
     for line in &failure.aftermath {
         console::print_complaint("", line);
     }
+
     let (text, in_the_way): (_, &[&Path]) = if failure.error.downcast_ref::<InTheWay>().is_some() {
         let text = "Continue in other directories, as shown below. Files left by a killed ceremony open nothing, and \
          you can remove them by hand. First make sure that they really are such leftovers.";
@@ -35,12 +36,13 @@ pub(crate) fn say_aftermath(failure: Failure, directories: [&Path; 2]) -> Error 
          same command:";
         (text.to_owned(), &[])
     };
+
     console::print_complaint("", &text);
     for line in command(in_the_way) {
         console::note(&format!("{line}\n"));
     }
 
-    // A site's own state directory is not on the command line, so that command cannot name another.
+    // An instance's own state directory is not on the command line, so that command cannot name another.
     let [state, _] = directories;
     let is_named =
         std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--state-dir"));
@@ -78,6 +80,7 @@ fn free(path: &Path) -> PathBuf {
     if is_free(path) {
         return path.to_owned();
     }
+
     let numbered = (2..).map(|number: u32| {
         let mut name = path.as_os_str().to_owned();
         name.push(format!("-{number}"));
@@ -88,7 +91,7 @@ fn free(path: &Path) -> PathBuf {
         .expect("there are fewer directories than numbers")
 }
 
-/// A flag and its value stay on one line.
+/// Wraps a command into lines for a shell. A flag and its value stay on one line.
 fn lines(program: &str, words: &[String], instead: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let mut lines = vec![program.to_owned()];
     let mut words = words.iter().peekable();
@@ -100,6 +103,7 @@ fn lines(program: &str, words: &[String], instead: &dyn Fn(&str) -> Option<Strin
             part.push(' ');
             part.push_str(&exchanged(value, instead));
         }
+
         let last = lines.last_mut().expect("there is a first line");
         if last.chars().count() + 1 + part.chars().count() <= COLUMNS {
             last.push(' ');

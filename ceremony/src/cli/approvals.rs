@@ -18,6 +18,7 @@ pub fn read(
             .iter()
             .map(|file| read_one(file))
             .collect::<Result<Vec<_>>>()?;
+
         if found.iter().any(|(_, signed)| is_wanted(signed)) {
             found.retain(|(_, signed)| is_wanted(signed));
         }
@@ -30,11 +31,13 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, FileError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
+
     let entries = path.read_dir().map_err(|source| FileError::Io {
         verb: "read",
         path: path.to_owned(),
         source,
     })?;
+
     // macOS leaves `._NAME` beside each file on a USB stick.
     let is_approval = |name: &str| name.ends_with(".approval") && !name.starts_with('.');
     let mut files: Vec<_> = entries

@@ -1,4 +1,4 @@
-//! Makes and reads a backup named on the command line, and says what a ceremony means for backups.
+//! Creates and reads a backup named on the command line, and says what a ceremony means for backups.
 
 use std::path::{Path, PathBuf};
 
@@ -25,15 +25,18 @@ pub fn make(socket: &SocketArgs, out: &Path) -> Result<Backup> {
     files::refuse_existing(out)?;
     // The authority counts every backup that it hands out, and a split wipes old keys on the strength of that.
     files::try_out(out, USUAL_BYTES)?;
+
     let reply: BackupReply = socket.call(Op::Backup {})?;
     let line =
         |value: &Value| canonical_json(value).map_err(|error| Error::new(Exit::Failed, error));
     let bytes = Backup::join(&line(&reply.document)?, &line(&reply.trailer)?);
+
     let backup = Backup::parse(&bytes).map_err(|error| refused(out, error))?;
     if hex::encode(backup.sha256()) != reply.sha256 {
         let message = "the backup that the authority sent differs from the one it logged";
         return Err(Error::new(Exit::Refused, message));
     }
+
     files::create(out, backup.to_bytes(), Privacy::Secret)?;
 
     if let Ok(status) = socket.status()
@@ -70,8 +73,8 @@ pub(crate) const REVOCATIONS_LOST: &str = "revocations made after the backup are
 pub(crate) const DRILL_NEXT: &str = "have the new domain set open its first backup in a drill (`dta ceremony drill \
  --domain`). Only a drill proves to its holders that the escrow key is theirs.";
 
-/// Follows a change that outdates all earlier backups, and `why` says how. A D-TA that has a backup folder gets its backup
-/// when the command ends.
+/// Prints a reminder after a change that outdates all earlier backups; `why` says how. A D-TA that has a backup folder
+/// gets its backup when the command ends.
 pub(crate) fn say_to_back_up(why: &str) {
     if cli_support::socket::touched().is_some() {
         print_wrapped("note: ", why);

@@ -62,6 +62,7 @@ impl<T: FromStr> FromStr for ForCopy<T> {
                 (Some(kind.ok_or(expected)?), copy)
             }
         };
+
         Ok(Self {
             holder: holder.parse().map_err(|_| expected)?,
             set,
@@ -104,6 +105,7 @@ impl<T> ForCopy<T> {
                 && holders.any(|planned| planned.name == self.holder)
                 && (1..=set.copies).contains(&self.copy)
         };
+
         let (holder, copy) = (&self.holder, self.copy);
         let mut sets = plan.sets().filter(fits).map(|(kind, _)| kind);
         let (message, remedy) = match (sets.next(), sets.next()) {
@@ -173,6 +175,7 @@ impl NewSlot {
                 copies: set.copies,
             })
         };
+
         plan.sets().filter_map(slot).collect()
     }
 
@@ -214,11 +217,13 @@ impl NewCopies {
         if self.has_pins(slot) {
             return Ok(());
         }
+
         let NewSlot {
             holder, set, index, ..
         } = slot;
         console::say("");
         print_wrapped("", &format!("New {set} share {index} is for {holder}."));
+
         for copy in slot.copies() {
             if self.pin(&copy).is_some() {
                 continue;
@@ -251,6 +256,7 @@ pub(crate) fn on_paper(given: &[ForCopy<Medium>], dealt: Dealt<'_>) -> Result<Ve
         if copy.value != Medium::Paper {
             continue;
         }
+
         if let Dealt::Planned(plan) = dealt
             && plan
                 .set(name.set)
@@ -273,6 +279,7 @@ pub(crate) fn papers(
     let copies = on_paper(onto, dealt)?;
     let scans = scans_of(&copies, scans, dealt)?;
     let papers = OnPaper { copies, scans };
+
     if !ask && let Some(CopyName { holder, number, .. }) = papers.unscanned().next() {
         return Err(usage(
             format!("nobody can read back the printout of copy {number} for {holder}"),
@@ -295,6 +302,7 @@ pub(crate) fn make_own(
             let _ = std::fs::remove_file(page);
         }
     }
+
     made.map_err(|error| match error {
         HandOverError::Write(error) | HandOverError::ReadBack(error) => error.into(),
         HandOverError::Paper(error) => error.into(),
@@ -328,6 +336,7 @@ fn scans_of(
                 "pass --onto HOLDER:COPY=paper for it, too",
             ));
         }
+
         at_hand.push(PaperAtHand {
             copy,
             scan: scan.value.clone(),

@@ -61,12 +61,14 @@ impl DealArgs {
         if self.holder_keys.is_empty() {
             return Ok(None);
         }
+
         let keys = self.holder_keys.clone();
         let report: fn(&StepRecord, u32) = if is_json() {
             |_, _| {}
         } else {
             screens::print_step
         };
+
         let prompter = at_hand(Named { keys, shares }, &self.passphrase_files, report)?
             .with_pins(copy_args::pins(&self.pin_files, Dealt::Planned(plan))?)
             .with_papers(copy_args::papers(

@@ -53,6 +53,7 @@ pub(crate) fn may_drill(share: &Path, turn: Turn) -> Result<bool, ConsoleError> 
         print_complaint("", &fact);
         return console::ask_yes("Is it the holder's own copy?");
     }
+
     print_complaint("warning: ", &fact);
     Ok(true)
 }
@@ -97,7 +98,8 @@ impl<'a> LiveSets<'a> {
         }
     }
 
-    /// Admin sets count their epochs apart, so their shares are left alone.
+    /// Whether a file is a share from another attempt at this epoch. Admin sets count their epochs separately, so their
+    /// shares are never void.
     fn is_void(&self, file: &Path) -> bool {
         place_of(file).is_some_and(|name| {
             let label = ShareLabel::of(file, name.set_id);

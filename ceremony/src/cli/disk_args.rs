@@ -44,7 +44,8 @@ impl DiskArgs {
     }
 }
 
-/// The `hsm.toml` of the active HSM of the site that the command line means. A D-TA's further HSM has a name of its own.
+/// The `hsm.toml` of the active HSM of the instance that the command line selects. A D-TA's further HSM has a name of
+/// its own.
 pub(crate) fn hsm_config_of(args: &SiteArgs) -> Result<PathBuf> {
     let is_fit = |site: &Site| {
         site.active_hsm_instance().has("hsm") && (args.name.is_some() || site.has("authority"))

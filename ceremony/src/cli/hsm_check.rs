@@ -1,4 +1,4 @@
-//! `dta hsm check`, and the same trial for the commands that write a plan.
+//! `dta hsm check`, and the same capability check for the commands that write a plan.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -75,6 +75,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
         None if args.module.is_none() => hsm_config_of(&args.site)?,
         None => args.write_config(directory.path()).map_err(failed)?,
     };
+
     let module = Config::read(&config)?.module;
     let stand_in = StandIn::for_user(args.user.as_ref(), &config)?;
     let config = stand_in.as_ref().map_or(config, StandIn::config);
@@ -82,6 +83,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
         Ok(trial) => trial.in_full(so_pin.as_ref()),
         Err(error) => (unreached(&error), "No checks could be run on this HSM."),
     };
+
     if let Some(StandIn { user, .. }) = &stand_in {
         fitness.findings.push(Finding {
             level: Level::Info,
@@ -90,6 +92,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
             remedy: may_lack_a_group(&fitness).then_some(LACKS_A_GROUP),
         });
     }
+
     if fitness.findings.iter().all(|one| one.topic != "module") {
         fitness.findings.insert(
             0,
@@ -101,6 +104,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
             },
         );
     }
+
     if is_json() {
         print_json(
             &json!({ "ok": fitness.will_do(), "seal": fitness.way, "findings": fitness.findings, "verdict": verdict }),
@@ -108,6 +112,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result {
     } else {
         fitness.findings.iter().for_each(print);
     }
+
     if !fitness.will_do() {
         return Err(Error::new(Exit::Hsm, verdict));
     }
@@ -132,6 +137,7 @@ impl CheckArgs {
             true => whole(path),
             false => path.display().to_string(),
         };
+
         let keys = [
             ("module", self.module.as_ref().map(library)),
             ("token_label", self.token_label.clone()),
@@ -143,6 +149,7 @@ impl CheckArgs {
             .into_iter()
             .filter_map(|(key, value)| Some((key.to_owned(), value?.into())))
             .collect();
+
         let file = directory.join("hsm.toml");
         fs::write(&file, table.to_string())?;
         fs::set_permissions(&file, Permissions::from_mode(0o644))?;
@@ -167,32 +174,37 @@ impl StandIn {
                 None => Ok(None),
             };
         }
+
         let mut copy = Config::read(config)?;
         let PinSource::File(pin) = &copy.pin_file else {
             return Ok(None);
         };
+
         let is_roots = pin.metadata().is_ok_and(|file| file.uid() == 0);
         let usual = || {
             User::try_from(SERVICE_USER.to_owned())
                 .ok()
                 .filter(|_| is_roots)
         };
-        // The trial itself reports a PIN file that cannot be used.
+        // The check itself reports a PIN file that cannot be used.
         let (Some(user), Ok(_)) = (named.cloned().or_else(usual), copy.pin_file.read()) else {
             return Ok(None);
         };
         let gid = user.account().map_or(user.uid, |(_, gid)| gid);
+
         // In memory, so that no disk gets the PIN.
         let directory = tempfile::tempdir_in("/dev/shm").map_err(failed)?;
         let file = |name| directory.path().join(name);
         files::create(&file("pin"), &files::read(pin, 1_024)?, Privacy::Secret)?;
         chown(file("pin"), Some(user.uid), Some(gid)).map_err(failed)?;
+
         copy.pin_file = PinSource::File(file("pin"));
         let text = copy.to_private_toml(&file("hsm.sock"));
         files::create(&file("hsm.toml"), text.as_bytes(), Privacy::Public)?;
         if let Ok(variables) = fs::read(config.with_file_name("hsm.env")) {
             files::create(&file("hsm.env"), &variables, Privacy::Secret)?;
         }
+
         Ok(Some(Self { user, directory }))
     }
 
@@ -201,7 +213,7 @@ impl StandIn {
     }
 }
 
-/// A private `dta hsm` that has logged in to the token.
+/// Checks an HSM's capabilities through a private `dta hsm` that has logged in to the token.
 pub(crate) struct Trial<'a> {
     pub(crate) info: TokenInfo,
     config: &'a Path,
@@ -238,7 +250,7 @@ impl<'a> Trial<'a> {
     }
 
     pub(crate) fn as_officer(&self, fitness: &mut Fitness, so_pin: Option<&Pin>) {
-        // An admin set leaves a note before it replaces the SO PIN. A few tries of the old PIN erase a real HSM.
+        // An admin set leaves a note before it replaces the SO PIN. A few attempts with the old PIN erase a real HSM.
         if so_pin.is_some() && fitness.keeps_data {
             match self.child.client().list_keys(ADMIN_NOTE_PREFIX) {
                 Ok(notes) if notes.is_empty() => {}
@@ -262,11 +274,13 @@ impl<'a> Trial<'a> {
         let mut fitness = self.as_user();
         let (will_do, of_user) = (fitness.will_do(), fitness.findings.len());
         self.as_officer(&mut fitness, so_pin);
+
         let verdict = match (will_do, fitness.will_do()) {
             (false, _) => "This HSM is not suitable as it is.",
             (true, false) => "As it is, this HSM is suitable only without an admin set.",
             (true, true) => "This HSM is suitable.",
         };
+
         // No SO PIN means that the user does not want an admin set tested.
         if so_pin.is_none() {
             fitness.findings[of_user..]
@@ -276,6 +290,7 @@ impl<'a> Trial<'a> {
         if will_do {
             fitness.times();
         }
+
         (fitness, verdict)
     }
 }
@@ -287,6 +302,7 @@ pub(crate) fn choose(info: TokenInfo, fitness: &Fitness) -> Result<TokenChoice> 
         serial: info.serial,
         seal: fitness.verdict()?,
     };
+
     for note in fitness.at(Level::Info).chain(token.notice()) {
         console::print_complaint("note: ", &note);
     }
@@ -309,6 +325,7 @@ fn unreached(error: &HsmError) -> Fitness {
         | HsmError::PinUnusable { .. } => PIN_TRIES,
         _ => "token",
     };
+
     let mut fitness = Fitness::default();
     fitness.fail(topic, error);
     fitness
@@ -326,6 +343,7 @@ fn print(finding: &Finding) {
         Level::Info => "info",
         Level::Fail => "FAIL",
     };
+
     print_wrapped(&format!("{level:<5}{:<12}", finding.topic), &finding.what);
     if let Some(remedy) = finding.remedy {
         print_wrapped(&format!("{:17}try: ", ""), remedy);

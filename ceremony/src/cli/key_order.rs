@@ -1,4 +1,4 @@
-//! Reads a key order named on the command line, and shows it.
+//! Reads a key request named on the command line, and shows it.
 
 use std::path::Path;
 
@@ -6,12 +6,12 @@ use base::{Result, files, text};
 use quorum::Timestamp;
 use wire::key_order::{KeyOrder, LONGEST_KEY_ORDER};
 
-/// Reads an order in the canonical form that is signed, however its file was saved.
+/// Reads a request in the canonical form that is signed, however its file was saved.
 pub fn read_order_text(path: &Path) -> Result<String> {
     Ok(text::trimmed(&files::read_text(path, 8 * LONGEST_KEY_ORDER as u64)?).to_string())
 }
 
-/// Formats an order for people, with dates instead of the file's seconds.
+/// Formats a request for people, with dates instead of the file's seconds.
 pub fn with_dates(order: &KeyOrder) -> String {
     let shown = |line: &str| match line
         .split_once(' ')

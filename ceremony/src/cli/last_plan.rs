@@ -1,7 +1,7 @@
 //! The plan that dealt the current unlock set. Only that plan says who the approvers are.
 //!
-//! A site keeps a copy, which its backups take, so that a recovery on an empty machine can offer the same approvers. The
-//! copy gives no power: people check the new plan as they check any other.
+//! An instance stores a copy, which its backups include, so that a recovery on an empty machine can offer the same
+//! approvers. The copy grants nothing: people check the new plan as they check any other.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ fn copy_at(site: &Site, epoch: u64) -> PathBuf {
     site.etc(&format!("epoch-{epoch}.plan"))
 }
 
-/// Keeps the plan that has begun `epoch`, if it names approvers.
+/// Stores the plan that began `epoch`, if it names approvers.
 pub fn keep(site: &Site, epoch: u64, text: &str) {
     if plan::check(text).is_ok_and(|plan| plan.approval.is_some()) {
         cli_support::files::use_usual_umask();
@@ -42,7 +42,7 @@ pub fn fits(plan: &Plan, chain: &ManifestChain) -> bool {
         && planned.eq(set.roster().iter().map(|holder| holder.sign_key))
 }
 
-/// The site's copy, or else the only plan in the current directory that fits.
+/// The instance's copy of the plan, or else the only plan in the current directory that matches.
 pub fn find(site: &Site, chain: &ManifestChain) -> Option<Plan> {
     let fitting = |file: &PathBuf| read(file).filter(|plan| fits(plan, chain));
     let epoch = chain.current().unlock.epoch().number();

@@ -1,7 +1,7 @@
 //! Reads a plan named on the command line.
 //!
-//! The file has [two forms](holder::plan). The first is used unless it is not a valid plan or a signed paper names the
-//! second. The same form is then checked, shown and carried out.
+//! The file has [two forms](holder::plan). The first is used unless it is not a valid plan or a signed document names
+//! the second. The same form is then checked, shown and carried out.
 
 use std::path::{Path, PathBuf};
 
@@ -96,13 +96,14 @@ impl<'a> PlanFile<'a> {
         }
     }
 
-    /// Prints the mistakes, one to a line.
+    /// Parses the plan with `check`. Prints any mistakes, one to a line.
     fn checked<T>(&self, json: bool, check: fn(&str) -> Result<T, Mistakes>) -> Result<T> {
         let path = self.path.display();
         let mistakes = match check(&self.text) {
             Ok(plan) => return Ok(plan),
             Err(mistakes) => mistakes,
         };
+
         if json {
             let list = mistakes
                 .0
@@ -114,6 +115,7 @@ impl<'a> PlanFile<'a> {
                 console::print_complaint("", &format!("{path}: {mistake}"));
             }
         }
+
         let count = mistakes.0.len();
         let noun = if count == 1 { "mistake" } else { "mistakes" };
         Err(
@@ -135,6 +137,7 @@ pub fn read_approvals(paths: &[PathBuf], plan: &impl Approvable) -> Result<Appro
     let given = approvals::read(paths, |signed| {
         signed.approval.plan.as_bytes() == plan.hash().as_bytes()
     })?;
+
     let approved = Approved::check(plan, given)?;
     for bad in approved.bad() {
         console::print_complaint("not counted: ", &bad.to_string());

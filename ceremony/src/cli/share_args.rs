@@ -77,12 +77,12 @@ impl ShareArgs {
         given.look_at()
     }
 
-    /// Opens the share with its holder's key, and its PIN if there is one.
+    /// Decrypts the share with its holder's key, and its PIN if there is one.
     pub(crate) fn open(&self, holder: &HolderSecrets) -> Result<OpenedShare, AskError> {
         self.with_pin(self.unseal(holder)?)
     }
 
-    /// Opens the share as far as its holder's key does.
+    /// Decrypts the share with its holder's key. The result may still need a PIN.
     pub(crate) fn unseal(&self, holder: &HolderSecrets) -> Result<Unsealed, AskError> {
         match &self.paper {
             Some(page) => Ok(read_page(page)?.unseal(holder)?),
@@ -90,7 +90,7 @@ impl ShareArgs {
         }
     }
 
-    /// Finishes opening an unsealed share, with its PIN if it has one.
+    /// Finishes decrypting a share, with its PIN if it has one.
     pub(crate) fn with_pin(&self, unsealed: Unsealed) -> Result<OpenedShare, AskError> {
         prompts::open_share(unsealed, self.pin_file.as_deref())
     }
@@ -136,6 +136,7 @@ impl Given<'_> {
         if [0, shares, shares + self.pages.len()].contains(&pins) {
             return Ok(());
         }
+
         let message = format!("{shares} --share and {pins} --pin-file do not pair up");
         let remedy =
             "pass one --pin-file for each --share, then one for each --paper, in the same order";
@@ -149,6 +150,7 @@ impl Given<'_> {
             let found = path.metadata();
             !found.is_ok_and(|found| !found.is_file() && !found.is_dir())
         };
+
         for share in self.shares.iter().filter(is_no_pipe) {
             sharefile::look_at(share)?;
         }
@@ -172,7 +174,7 @@ pub(crate) struct Offered<'a> {
     pub(crate) share: &'a OpenedShare,
 }
 
-/// The keys and shares of a script, or of a single holder.
+/// The decrypted keys and shares of a script, or of a single holder.
 #[derive(Default)]
 pub(crate) struct Gathered {
     pub(crate) keys: Vec<(PathBuf, HolderSecrets)>,
@@ -195,6 +197,7 @@ impl Gathered {
         if given.passphrase_files.is_empty() {
             given.look_at()?;
         }
+
         let mut pins = given.pin_files.iter().map(PathBuf::as_path);
         let opened = open_keys(given.holder_keys, given.passphrase_files)?;
         let keys: Vec<_> = given.holder_keys.iter().cloned().zip(opened).collect();
@@ -202,18 +205,21 @@ impl Gathered {
             keys,
             shares: Vec::new(),
         };
+
         for path in given.shares {
             let pin = pins.next();
             let opened = present.open(path, pin, |key| Ok(sharefile::unseal(path, key)?))?;
             judge(&present.offered(path, &opened))?;
             present.shares.push(opened);
         }
+
         for path in given.pages {
             let (page, pin) = (read_page(path)?, pins.next());
             let opened = present.open(path, pin, |key| Ok(page.unseal(key)?))?;
             judge(&present.offered(path, &opened))?;
             present.shares.push(opened);
         }
+
         Ok(present)
     }
 
@@ -258,9 +264,9 @@ pub(crate) struct Arrival {
 
 /// The holders on the command line, one after another.
 pub(crate) enum Arrivals<'a> {
-    /// A script's keys and shares, which are all open. The holders with a share come first.
+    /// A script's keys and shares, which are all decrypted. The holders with a share come first.
     Opened(VecDeque<Arrival>),
-    /// Holders at the terminal. A key stays closed until its holder's turn.
+    /// Holders at the terminal. A key stays encrypted until its holder's turn.
     Waiting {
         key_files: &'a [PathBuf],
         are_several: bool,
@@ -276,14 +282,16 @@ pub(crate) struct Closed<'a> {
 }
 
 impl<'a> Arrivals<'a> {
-    /// Opens a script's keys and shares. Of the files of holders at the terminal, it checks what needs no key.
+    /// Decrypts a script's keys and shares at once. For holders at the terminal, runs only the checks that need no key.
     pub(crate) fn of(given: &Given<'a>) -> Result<Self> {
         if given.turn(Echo::Nowhere) != Turn::AtTerminal {
             return Ok(Self::opened(given, Gathered::gather(given)?));
         }
+
         given.check_pairs()?;
         given.look_at()?;
         look_at_keys(given.holder_keys)?;
+
         let mut pin_files = given.pin_files.iter().map(PathBuf::as_path);
         let files = given.shares.iter().map(|path| Ok((path, None)));
         let pages = given
@@ -297,6 +305,7 @@ impl<'a> Arrivals<'a> {
                 pin_file: pin_files.next(),
             })
         };
+
         Ok(Self::Waiting {
             key_files: given.holder_keys,
             are_several: given.holder_keys.len() > 1,
@@ -308,9 +317,11 @@ impl<'a> Arrivals<'a> {
     pub(crate) fn opened(given: &Given<'_>, Gathered { keys, shares }: Gathered) -> Self {
         let without_share = (0..keys.len()).filter(|at| shares.iter().all(|(of, _)| of != at));
         let without_share: Vec<_> = without_share.map(|at| (at, None)).collect();
+
         let paths = given.shares.iter().chain(given.pages).cloned();
         let with_share = shares.into_iter().zip(paths);
         let with_share = with_share.map(|((at, share), path)| (at, Some((path, share))));
+
         let arrival = |(at, share): (usize, _)| Arrival {
             key_file: keys[at].0.clone(),
             key: keys[at].1.twin(),
@@ -329,16 +340,19 @@ impl<'a> Arrivals<'a> {
                 shares,
             } => (key_files, *are_several, shares),
         };
+
         let Some(key_file) = key_files.split_off_first() else {
             return shares
                 .first()
                 .map_or(Ok(None), |left| Err(no_key_opens(left.path)));
         };
+
         if are_several {
             keyboard.call("The next holder, please.")?;
         }
         let key = screens::open_key(key_file, None)?;
         keyboard.take();
+
         Ok(Some(Arrival {
             key_file: key_file.clone(),
             share: open_own(shares, &key)?,
@@ -347,7 +361,7 @@ impl<'a> Arrivals<'a> {
     }
 }
 
-/// Takes the first of the shares that is sealed to this key, and opens it.
+/// Takes the first of the shares that is encrypted to this key, and decrypts it.
 fn open_own(
     shares: &mut Vec<Closed<'_>>,
     key: &HolderSecrets,
@@ -384,6 +398,7 @@ pub(crate) fn at_hand(
         look_at_keys(&named.keys)?;
         return Ok(prompter(Vec::new()).calling(named));
     }
+
     let mut prompter = prompter(open_keys(&named.keys, passphrases)?);
     for (share, pin_file) in &named.shares {
         prompter.add_share(share, pin_file.as_deref())?;
@@ -391,7 +406,7 @@ pub(crate) fn at_hand(
     Ok(prompter)
 }
 
-/// Refuses a key file that is missing or is none, before any holder has had a turn.
+/// Refuses a key file that is missing or invalid, before any holder has had a turn.
 pub(crate) fn look_at_keys(paths: &[PathBuf]) -> Result<(), PrompterError> {
     paths.iter().try_for_each(|path| {
         HolderSecrets::look_at(path).map_err(|source| PrompterError::Key {
@@ -417,6 +432,7 @@ pub(crate) fn share_pins(
             .remedy_is("write SHARE=FILE, with SHARE exactly as you passed it to --share"))
     };
     let pins = given.iter().map(split).collect::<Result<Vec<_>>>()?;
+
     let with_pin = |share: &PathBuf| {
         let pin = pins.iter().find(|(of, _)| of == share);
         (share.clone(), pin.map(|(_, pin)| pin.clone()))
@@ -433,10 +449,12 @@ pub(crate) fn open_keys(paths: &[PathBuf], passphrases: &[PathBuf]) -> Result<Ve
         let remedy = Some("pass one --passphrase-file for each --holder-key, in the same order");
         return Err(Error::new(Exit::Usage, message).with_remedy(remedy));
     }
+
     let open = |(at, path): (usize, &PathBuf)| {
         let passphrase = passphrases.get(at).map(PathBuf::as_path);
         Ok(screens::open_key(path, passphrase)?)
     };
+
     if let Some(missing) = paths.iter().enumerate().find(|(_, path)| !path.exists()) {
         open(missing)?;
     }

@@ -44,11 +44,13 @@ pub(crate) fn call(
     } else {
         "Key file: "
     };
+
     while signed.len() < need {
         let number = signed.len() + 1;
         keyboard.call(&format!(
             "Signature {number} of the {need} needed for {what}. A current holder, please."
         ))?;
+
         let fits = |key: &HolderKey| index_of(key).is_some_and(|index| !signed.contains(&index));
         match ask_for_key_that(prompt, fits, "that holder is not expected now")? {
             Some((key_file, key)) => {
@@ -76,6 +78,7 @@ pub(crate) fn say_still_open(
         names if names.is_empty() => "Nobody has signed yet".to_owned(),
         names => format!("What {names} signed still counts"),
     };
+
     let text = format!(
         "The {what} stays open until {until}. {who}. To withdraw the {what}, run `{command} --abort`."
     );

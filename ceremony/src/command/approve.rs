@@ -74,17 +74,19 @@ pub(crate) fn run_approve(args: ApproveArgs) -> Result {
     if let Some(plan) = &args.of {
         return approve_order(&args, plan);
     }
+
     let file = PlanFile::read(&args.plan)?;
     let file = if args.tidy { file.tidied() } else { file };
     let plan = file.any_plan(is_json())?;
     if !is_json() {
         print_notices(file.notice().as_slice());
     }
+
     let approving = Approving::from(&plan);
     sign(&args, &approving, ("this plan", plan.hash()))
 }
 
-/// Shows an order for a customer's key, and signs it as one of the plan's approvers.
+/// Shows a request for a customer's key, and signs it as one of the plan's approvers.
 fn approve_order(args: &ApproveArgs, plan: &Path) -> Result {
     let text = read_order_text(&args.plan)?.into_bytes();
     let order = KeyOrder::parse(&text)
@@ -93,11 +95,13 @@ fn approve_order(args: &ApproveArgs, plan: &Path) -> Result {
             let remedy = error.remedy();
             Error::new(Exit::Refused, format!("{}: {error}", args.plan.display())).remedy_is(remedy)
         })?;
+
     let AnyPlan::Ceremony(plan) = PlanFile::read(plan)?.any_plan(is_json())? else {
         let error = "a plan for a change of HSMs names no approvers for keys";
         let remedy = "name the plan of the last founding, recovery or reshare";
         return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
     };
+
     let paper = Paper::new(&plan, &text);
     sign(
         args,
@@ -110,15 +114,18 @@ fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, Plan
     // Report an unusable directory before anybody types a passphrase.
     files::try_out(&args.out.join("approval"), 0)?;
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
+
     // Only the opened key tells the approver's name.
     let file = SignedApproval::file_name_of(Hex(*hash.as_bytes()), key.name().as_str());
     let path = args.out.join(file);
     files::refuse_existing(&path)?;
+
     let signed = args
         .turn()
         .take(&key, approving)?
         .approve(screens::wall_clock())?;
     files::create(&path, &signed.to_bytes(), Privacy::Public)?;
+
     if is_json() {
         return print_json(&json!({
             "plan": hash.to_string(),
@@ -127,6 +134,7 @@ fn sign(args: &ApproveArgs, approving: &Approving<'_>, (what, hash): (&str, Plan
             "approval": path,
         }));
     }
+
     println!();
     print_wrapped("", &format!("{} approves {what}:", signed.approval.name));
     println!("  {}", path.display());
@@ -140,12 +148,14 @@ pub(crate) fn run_words(args: WordsArgs) -> Result {
         [only] if !only.contains(' ') => read_hex(only)?,
         several => words::to_hash(&several.join(" "))?,
     };
+
     if is_json() {
         return print_json(&json!({
             "hash": hex::encode(hash),
             "words": words::of_hash(&hash),
         }));
     }
+
     println!("{}", hex::encode(hash));
     for line in words::lines_of_hash(&hash) {
         println!("{line}");

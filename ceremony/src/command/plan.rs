@@ -108,6 +108,7 @@ pub(crate) fn run_plan(args: PlanArgs) -> Result {
     let domain = read_people(&args.domain)?;
     let approvers = read_people(&args.approvers)?;
     let token = token_of(&args)?;
+
     let input = TemplateInput {
         authority: &args.authority,
         m: args.m,
@@ -137,10 +138,12 @@ pub(crate) fn run_plan(args: PlanArgs) -> Result {
         let remedy = error.remedy();
         Error::new(Exit::Usage, error).with_remedy(remedy)
     })?;
+
     match predecessor(&args)? {
         Some(before) => print!("{}", before.named_in(&text)),
         None => print!("{text}"),
     }
+
     let people = [&holders, &admin, &domain, &approvers]
         .into_iter()
         .flatten();
@@ -157,6 +160,7 @@ fn predecessor(args: &PlanArgs) -> Result<Option<Predecessor>> {
             .or_else(|_| read_manifest_in_force(named.as_ref()).map(|manifest| manifest.hash()));
         return Ok(Some(Predecessor::Manifest(hash?)));
     }
+
     let Some(named) = &args.follows else {
         return Ok(None);
     };
@@ -164,6 +168,7 @@ fn predecessor(args: &PlanArgs) -> Result<Option<Predecessor>> {
     if let Some(id) = named.parse().ok().or_else(share) {
         return Ok(Some(Predecessor::AdminSet(id)));
     }
+
     match read_manifest_in_force(named.as_ref())?.admin {
         Some(set) => Ok(Some(Predecessor::AdminSet(set.set_id()))),
         None => Err(
@@ -179,6 +184,7 @@ pub(crate) fn run_check(args: CheckArgs) -> Result {
     if !is_json() {
         print_notices(file.notice().as_slice());
     }
+
     let plan = match any {
         AnyPlan::Ceremony(plan) => *plan,
         AnyPlan::Hsm(plan) => return report_hsm_plan(&args, &plan),
@@ -187,8 +193,10 @@ pub(crate) fn run_check(args: CheckArgs) -> Result {
         let plan = file.text;
         let _: StatusReport = args.socket.call(Op::ReshareCheck { plan })?;
     }
+
     let mut notices = plan.notices();
     notices.extend(try_plugins(&plan)?);
+
     if is_json() {
         let size = |set: &SetPlan| json!({"m": set.threshold.m(), "n": set.threshold.n()});
         return print_json(&json!({
@@ -206,14 +214,15 @@ pub(crate) fn run_check(args: CheckArgs) -> Result {
             "mistakes": [],
         }));
     }
+
     print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
     print_notices(&notices);
     screens::print(&summary(&plan));
     Ok(())
 }
 
-/// Has each holder's plugin seal a text. A missing plugin is only a notice, because reviewers check on their own
-/// machines, and a remote holder needs none here.
+/// Has each holder's plugin encrypt a test text. A missing plugin is only a notice, because reviewers check on their
+/// own machines, and a remote holder needs none here.
 fn try_plugins(plan: &Plan) -> Result<Vec<String>> {
     let mut notices = Vec::new();
     for holder in plan.holders() {
@@ -248,6 +257,7 @@ fn report_hsm_plan(args: &CheckArgs, plan: &HsmPlan) -> Result {
             "mistakes": [],
         }));
     }
+
     print_wrapped("", &format!("{}: no mistakes", args.plan.display()));
     print_notices(&plan.notices());
     screens::print(&hsm_summary(plan));
@@ -260,6 +270,7 @@ fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
         None => hsm_config_of(&args.site)?,
     };
     let config = hsm::Config::read(&file)?;
+
     let untried = |label, serial| TokenChoice {
         label,
         serial,
@@ -269,6 +280,7 @@ fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
     if let (Some(_), Some(serial)) = (&args.follows, config.listed_serial()) {
         return Ok(untried(config.token_label, serial));
     }
+
     let trial = match (
         Trial::begin(&file, last_try(args.spend_last_try)),
         config.listed_serial(),
@@ -294,6 +306,7 @@ fn token_of(args: &PlanArgs) -> Result<TokenChoice> {
             return Err(base::Error::from(error).remedy_is(remedy));
         }
     };
+
     let so_pin = hsm_check::read_so_pin(args.so_pin_file.as_deref())?;
     let mut fitness = trial.as_user();
     if args.admin_m.is_some() {

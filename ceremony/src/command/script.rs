@@ -81,6 +81,7 @@ impl ScriptArgs {
         let Some(path) = &self.plan else {
             return self.without_plan();
         };
+
         let of_admin = |plan: &Plan, what| -> Result<Script> {
             Ok(Script::of_admin(what, plan, &self.manifest()?)?)
         };

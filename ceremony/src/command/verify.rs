@@ -53,11 +53,13 @@ pub(crate) fn run_verify(args: VerifyArgs) -> Result {
         .any_plan(is_json())?;
     let manifests = args.manifests.iter().map(|path| read(path, read_manifests));
     let manifests = manifests.collect::<Result<Vec<_>>>()?.concat();
+
     let read_key = |path| {
         let text = base::text::trimmed(&files::read_text(path, LONGEST_PAPER)?);
         VerifierKey::from_file(&text).map_err(|error| refused(path, &error))
     };
     let verifier = args.vkey.as_deref().map(read_key).transpose()?;
+
     let papers = Given {
         plan: &plan,
         manifests: &manifests,
@@ -74,7 +76,7 @@ pub(crate) fn run_verify(args: VerifyArgs) -> Result {
         manifest,
     } = verified;
 
-    // A holder's tool shows this hash too. The manifest of a founding has the authority id as its hash.
+    // A holder's tool shows this hash too. The hash of the genesis manifest is the authority id.
     let manifest = match kind {
         CeremonyKind::Init | CeremonyKind::Rehearsal => None,
         _ => Some(manifest),
@@ -90,9 +92,11 @@ pub(crate) fn run_verify(args: VerifyArgs) -> Result {
             "proven": proven.0,
         }));
     }
+
     for line in &proven.0 {
         print_wrapped("ok  ", line);
     }
+
     words::print_hash("authority id", id.as_bytes());
     if let Some(manifest) = manifest {
         words::print_hash("manifest    ", manifest.as_bytes());
@@ -135,6 +139,7 @@ impl Given<'_> {
             AnyPlan::Ceremony(plan) => plan,
             AnyPlan::Hsm(plan) => return self.verify_hsms(plan, path),
         };
+
         if kind == CeremonyKind::Reshare {
             let parse = |bytes: &[u8]| SignedReshareTranscript::parse(bytes).map_err(|e| said(&e));
             let (transcript, chain) = (&read(path, parse)?, &self.chain()?);
@@ -151,6 +156,7 @@ impl Given<'_> {
                 manifest: transcript.transcript.manifest_hash(),
             });
         }
+
         let parse = |bytes: &[u8]| SignedTranscript::parse(bytes).map_err(|e| said(&e));
         let transcript = &read(path, parse)?;
         let proven = match kind {
@@ -167,7 +173,8 @@ impl Given<'_> {
                 verifier,
             })?,
         };
-        // The verified papers name this same D-TA.
+
+        // The verified documents name this same D-TA.
         Ok(Verified {
             proven,
             id: transcript.transcript.authority_id,
@@ -186,6 +193,7 @@ impl Given<'_> {
             plan,
             verifier: self.verifier,
         };
+
         Ok(Verified {
             proven: crate::change::hsms::verify_hsms(papers)?,
             id: chain.authority_id(),

@@ -137,6 +137,7 @@ pub(crate) fn run(args: DrillArgs) -> Result {
         let report: StatusReport = args.socket.call(Op::DrillClose {})?;
         return say(&report, "closed: the drill's shares were wiped");
     }
+
     at_the_machine(&args)
 }
 
@@ -146,6 +147,7 @@ fn at_the_machine(args: &DrillArgs) -> Result {
         let message = "--backup opens a drill, --share and --holder-key join one";
         return Err(usage(message));
     }
+
     // Check the local inputs before contacting the authority, so that a mistake costs nothing.
     let arrivals = Arrivals::of(&args.given())?;
     let reply: DrillReply = match &args.backup {
@@ -158,12 +160,14 @@ fn at_the_machine(args: &DrillArgs) -> Result {
         }
         None => join(&args.socket)?,
     };
+
     let (mut last, backup) = (None, reply.backup.clone());
     let given = give_all(args, reply, arrivals, &mut last);
     if given.is_err() && args.backup.is_some() {
         leave(args, last.as_ref());
     }
     let session = given?;
+
     match last {
         Some(progress) if is_json() => {
             let mut said = json!(progress);
@@ -194,6 +198,7 @@ fn give_all(
         println!("backup    {backup}");
         println!("until     {}", request.session.session.expires);
     }
+
     let mut keyboard = Keyboard::default();
     while let Some(Arrival {
         key_file,
@@ -251,6 +256,7 @@ pub(crate) fn give_text(socket: &SocketArgs, text: &[u8]) -> Result {
             offset: offset as u64,
             text: piece,
         })?;
+
         if loaded.bytes != end as u64 {
             let message = "the authority received a different number of bytes than was sent";
             return Err(failed(message));
@@ -260,7 +266,7 @@ pub(crate) fn give_text(socket: &SocketArgs, text: &[u8]) -> Result {
     Ok(())
 }
 
-/// Checks the request against everything the holder knows, shows it, and seals the share to it.
+/// Checks the request against everything the holder knows, shows it, and encrypts the share to it.
 fn answer(
     args: &DrillArgs,
     request: &SessionRequest,
@@ -299,6 +305,7 @@ fn report(progress: &DrillProgress) {
         (progress.have, progress.m),
     );
     print_wrapped("", &judged);
+
     if let Some(DrillOutcome {
         keys,
         customers,
@@ -320,6 +327,7 @@ fn write_request(args: &DrillArgs, path: &Path) -> Result {
     let reply = join(&args.socket)?;
     let request = read(args, reply)?;
     files::create(path, request.to_armour().as_bytes(), Privacy::Public)?;
+
     let until = request.session.session.expires;
     if is_json() {
         return print_json(&json!({ "request_file": path, "until": until }));
@@ -337,15 +345,18 @@ fn answer_elsewhere(args: &DrillArgs, path: &Path) -> Result {
         .as_deref()
         .ok_or_else(|| usage("--out must name a new file for the answer"))?;
     files::refuse_existing(out)?;
+
     let request = asking::read_request(path)?;
     let present = Gathered::gather(&args.given())?;
     let [(at, share)] = present.shares.as_slice() else {
         let message = "an answer carries one holder's share; answer separately for each holder";
         return Err(usage(message));
     };
+
     let (path, key) = &present.keys[*at];
     let envelope = answer(args, &request, path, key, share)?;
     files::create(out, envelope.to_armour().as_bytes(), Privacy::Public)?;
+
     if is_json() {
         return print_json(&json!({ "answer_file": out }));
     }

@@ -30,14 +30,17 @@ pub(super) fn run(args: &DrillArgs) -> Result {
         .backup
         .as_deref()
         .ok_or_else(|| usage("--backup must name the backup to open"))?;
+
     let backup = read_backup(path)?;
     let signed = hold(args, &backup)?;
     if let Some(out) = &args.out {
         files::create(out, &signed.to_bytes(), Privacy::Public)?;
     }
+
     if is_json() {
         return print_json(&signed);
     }
+
     let report = &signed.report;
     println!("{}", drill::OPENED_ALONE);
     println!("backup    {}", report.backup);
@@ -49,6 +52,7 @@ pub(super) fn run(args: &DrillArgs) -> Result {
         counted(report.keys.len() as u64, "master key")
     );
     println!("{}", drill::WIPED);
+
     match &args.out {
         Some(out) => print_wrapped(
             "",
@@ -67,16 +71,19 @@ fn hold(args: &DrillArgs, backup: &Backup) -> Result<SignedReport> {
     if args.brings_no_share() {
         Needed::SHARE.check()?;
     }
+
     let turn = args.given().turn(Echo::Nowhere);
     let _quiet = (turn == Turn::AtTerminal).then(Quiet::begin);
     let mut arrivals = Arrivals::of(&args.given())?;
     let mut drill = DomainDrill::begin(backup, screens::wall_clock())?;
+
     let mut keyboard = Keyboard::default();
     while let Some(Arrival { key, share, .. }) = arrivals.next(&mut keyboard)? {
         if let Some((path, share)) = share {
             say_judgement(&drill.offer(turn, &key, &share)?, (&path, &key));
         }
     }
+
     if turn == Turn::AtTerminal && !drill.is_complete() {
         keyboard.free()?;
         drill.call_holders(&mut Terminal::for_a_drill()?)?;

@@ -73,6 +73,7 @@ impl<'a> DomainDrill<'a> {
     pub fn begin(backup: &'a Backup, time: Timestamp) -> Result<Self, DrillError> {
         let collector = Collector::of_kind(backup.chain(), SetKind::Domain);
         let collector = collector.ok_or(DrillError::NoDomainSet)?;
+
         let registry = backup.registry()?;
         let served = registry.master_keys().filter(|key| key.is_served());
         let report = DrillReport {
@@ -85,6 +86,7 @@ impl<'a> DomainDrill<'a> {
             keys: served.map(ProvenKey::from).collect(),
             time,
         };
+
         let claim = Claim {
             chain: backup.chain(),
             set: collector.set().clone(),
@@ -134,6 +136,7 @@ impl<'a> DomainDrill<'a> {
         if let Some(refusal) = Judgement::against(&self.collector, key, share) {
             return Ok(refusal);
         }
+
         self.signatures
             .extend(sign_report(&turn.take(key, &self.claim)?));
         Ok(Judgement::of(&mut self.collector, key, share))
@@ -172,8 +175,10 @@ impl Matter for Claim<'_> {
             Line::entry("  backup    ", report.backup),
             Line::entry("  made      ", report.made),
         ]);
+
         lines.extend(shown::roster(self.set.roster(), holder));
         lines.extend(FalseEntry::latest(self.chain, holder).map(Line::note));
+
         let text = format!(
             "With {}, this machine opens the backup and its {}. You give your share, and sign a report that the \
              backup opens. If it does not, the report is thrown away.",

@@ -20,6 +20,7 @@ impl Script {
             (SetKind::Domain, Some(domain)) => &domain.set,
             (SetKind::Domain | SetKind::Admin, _) => return Err(NoScript::NoSet(kind)),
         };
+
         let title = match kind {
             SetKind::Domain => "Script for a drill of the domain set",
             _ => "Script for a drill",
@@ -66,6 +67,7 @@ fn materials(kind: SetKind) -> Section {
             "the authority's machine; the authority is running, sealed or unlocked, and can reach the HSM"
         }
     };
+
     let own = vec![
         to_do(machine),
         to_do("the latest backup, fetched from storage"),
@@ -99,6 +101,7 @@ fn with_the_hsm(set: &SetDescription, in_force: &Manifest) -> Section {
         to_do("command: dta ceremony drill --backup FILE"),
         screen(format!("drill {BLANK}")),
     ];
+
     for number in 1..=m {
         entries.push(to_do(format!(
             "holder {number} of {m} comes to the keyboard alone and runs: dta ceremony drill --share FILE \
@@ -108,6 +111,7 @@ fn with_the_hsm(set: &SetDescription, in_force: &Manifest) -> Section {
         entries.push(screen(format!("{} asks for: drill", in_force.authority)));
         entries.push(screen(judged((&BLANK, &BLANK, &"accepted"), (number, m))));
     }
+
     entries.extend([OPENED_WITH_THE_HSM, NOTHING_CHANGED].map(screen));
     Section {
         title: "The drill: what the screen shows",
@@ -120,6 +124,7 @@ fn alone(set: &SetDescription) -> Section {
     let mut entries = vec![to_do(
         "command: dta ceremony drill --domain --backup FILE --out report.json",
     )];
+
     for number in 1..=m {
         entries.push(screen(next_holder(
             &format!("The {} set", SetKind::Domain),
@@ -132,6 +137,7 @@ fn alone(set: &SetDescription) -> Section {
         )));
         entries.push(screen(format!("share {BLANK} of {BLANK} is accepted")));
     }
+
     entries.extend([OPENED_ALONE, WIPED].map(screen));
     entries.push(to_do(
         "the share files are removed from this machine; each holder takes their own medium away",
@@ -140,6 +146,7 @@ fn alone(set: &SetDescription) -> Section {
         "on the authority's machine, command: dta ceremony drill --record report.json",
     ));
     entries.push(screen(RECORDED));
+
     Section {
         title: "The drill: what the screen shows",
         entries,

@@ -56,12 +56,14 @@ pub struct RunArgs {
 pub(crate) fn run(args: RunArgs) -> Result {
     let disk = args.disk.find()?;
     let _owner = GiveBack::of(&disk.state_dir, &STATE_ENTRIES);
+
     let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(is_json())?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let mut prompter = prompter(&args, &plan)?;
     if !is_json() {
         print_notices(&plan.notices());
     }
+
     let last_try = last_try(args.spend_last_try);
     let child = spawn_hsm_in(
         &std::env::temp_dir(),
@@ -70,12 +72,14 @@ pub(crate) fn run(args: RunArgs) -> Result {
         last_try,
     )?;
     let hsm = child.client();
+
     let so_pin = so_pin(&args, &plan)?;
     let officer = match so_pin {
         Some(_) => Some(first_officer(&disk.hsm_config, &hsm)?),
         None => None,
     };
     let officer = officer.as_ref().zip(so_pin.as_ref());
+
     let order = Init {
         plan: &plan,
         approved: &approved,
@@ -106,6 +110,7 @@ fn so_pin(args: &RunArgs, plan: &Plan) -> Result<Option<Pin>> {
         }
         return Ok(None);
     }
+
     let pin = match &args.so_pin_file {
         Some(file) => PinSource::File(file.clone()).read()?,
         None => {
@@ -155,6 +160,7 @@ fn announce(report: &Report) -> Result {
             "transcript": report.transcript,
         }));
     }
+
     println!(
         "\nThe D-TA exists, and {} holders can open it.",
         report.threshold
@@ -167,15 +173,18 @@ fn announce(report: &Report) -> Result {
         let power = format!("Together the holders of its {set} set {}.", set.power());
         print_wrapped("", &power);
     }
+
     println!("Files:");
     print_dealt(&report.dealt);
     for path in [&report.manifest, &report.verifier_key, &report.transcript] {
         println!("  {}", path.display());
     }
+
     say_when_to_delete();
     if report.sets.iter().any(|(set, _)| *set == SetKind::Domain) {
         print_wrapped("Next: ", crate::cli::backup::DRILL_NEXT);
     }
+
     screens::read_out([
         ("authority id", report.authority_id.as_bytes()),
         ("transcript  ", report.transcript_hash.as_bytes()),

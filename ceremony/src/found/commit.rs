@@ -44,6 +44,7 @@ impl Commit<'_> {
     ) -> Result {
         self.begin_log(leftovers)?;
         self.anchor(leftovers)?;
+
         let made = make_state(self.state_dir).inspect_err(|error| {
             // After a conflict, the existing files are not ours to clean up.
             if !matches!(error, StateError::Exists { .. } | StateError::InUse { .. }) {
@@ -59,6 +60,7 @@ impl Commit<'_> {
         let log = Log::create(&directory, self.verifier, Options::default(), sign);
         leftovers.log(&directory, &log);
         let log = log.map_err(no_log)?;
+
         log.append_blocking(self.first_entry.clone())
             .context("cannot write the audit log's first entry")
             .with_exit(Exit::Failed)?;
@@ -87,7 +89,7 @@ fn checkpoint(log: &Log, hsm: &HsmClient, node: &Name) -> Result {
         .with_exit(Exit::Failed)
 }
 
-/// The first audit entry of a newly founded D-TA.
+/// The first audit entry of a newly initialised D-TA.
 pub(super) fn first_entry(chain: &ManifestChain, transcript: Hex<32>) -> Event {
     let set = &chain.current().unlock;
     Event::CeremonyInit {
@@ -133,6 +135,7 @@ impl Ceremony<'_> {
             .check_length(SoPin::LENGTH, "security officer's")?;
         hsm.try_duties(officer.pin, officer.last_try)?;
         drop(hsm);
+
         self.done(steps::so_pin_check());
         Ok(())
     }
@@ -150,6 +153,7 @@ impl Ceremony<'_> {
         let key = verifier_key(authority, &token.node);
         let directory = self.init.state_dir.join(AUDIT_DIR);
         let (log, _) = Log::open(&directory, &key, Options::default()).map_err(no_log)?;
+
         let first = admin::First {
             authority,
             set,
@@ -159,6 +163,7 @@ impl Ceremony<'_> {
         };
         admin::put_first_in_force(&first, &mut officer.hsm.borrow_mut(), (&mut state, &log))?;
         checkpoint(&log, self.init.hsm, &token.node.node)?;
+
         self.done(steps::so_pin_set(self.init.plan));
         Ok(())
     }

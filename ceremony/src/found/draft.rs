@@ -156,6 +156,7 @@ impl Dealing {
                 None => manifest.admin = Some(set),
             }
         }
+
         let authority = manifest.hash().into();
         let all = [self.unlock].into_iter().chain(self.further);
         Ok(ManifestDraft {
@@ -246,6 +247,7 @@ impl DealtSet {
         let set_id = SetId::random(rng);
         let secret = QuorumSecret::random(rng);
         let (values, commitments) = split(&secret, plan.threshold, rng);
+
         Self {
             kind,
             plan: plan.clone(),
@@ -329,11 +331,13 @@ impl ManifestDraft {
         let slot = slots
             .find(|slot| slot.is(kind, index))
             .ok_or_else(other_share)?;
+
         if verify_slices_are_equal(&slot.share.encode(), read_back.encoded()).is_err()
             || !set.commitments().accept(&read_back.share().value)
         {
             return Err(other_share());
         }
+
         let signed = match (kind, &self.before) {
             (SetKind::Unlock, None) => manifest.sign(set, key).map(Signed::Manifest),
             _ => {
@@ -342,6 +346,7 @@ impl ManifestDraft {
             }
         };
         let signed = signed.map_err(cannot_sign)?;
+
         if signed.index() != index {
             let message = format!(
                 "the signing key of {} is not the one that the plan lists for holder {index}",
@@ -350,6 +355,7 @@ impl ManifestDraft {
             let remedy = "open the key file of the holder named in the plan";
             return Err(failed(message).remedy_is(remedy));
         }
+
         slot.confirmed = Some(Confirmation { read_back, signed });
         Ok(())
     }
@@ -365,6 +371,7 @@ impl ManifestDraft {
                 .manifest
                 .sign(domain, agreed.signing_key())
         };
+
         let signed = domain.ok_or(NotAHolder).and_then(sign);
         self.authorised.push(signed.map_err(cannot_sign)?);
         Ok(())
@@ -392,6 +399,7 @@ impl ManifestDraft {
                 encoded: confirmed.read_back.into_encoded(),
             });
         }
+
         let signed = SignedManifest {
             manifest: self.manifest,
             signatures,
@@ -403,10 +411,12 @@ impl ManifestDraft {
         };
         let chain =
             chain.map_err(|error| failed("the genesis manifest does not verify").because(error))?;
+
         let open = |kind| open(&chain, kind, &read_back).transpose();
         if let (Some(domain), Some(secret)) = (&chain.current().domain, open(SetKind::Domain)?) {
             domain_key(&secret, domain)?;
         }
+
         Ok(Founded {
             secret: collect(Collector::new(&chain), &read_back)?,
             admin: open(SetKind::Admin)?,

@@ -1,8 +1,8 @@
 //! The dry pass: tries every step with a throw-away secret, before a real one exists.
 //!
-//! It creates the keys on the token, seals the shares to the holders, writes them to the medium, and opens both locks
-//! once. Anything that only a holder could open is also sealed to a throw-away key and opened with that. Afterwards it
-//! destroys the keys on the token and removes the files.
+//! The pass creates the keys on the token, encrypts the shares to the holders, writes them to the medium, and opens
+//! both locks once. Anything that only a holder could decrypt is also encrypted to a throw-away key and decrypted with
+//! that. Afterwards the pass destroys the keys on the token and removes the files.
 
 use std::path::Path;
 
@@ -54,6 +54,7 @@ impl Ceremony<'_> {
         let k_hsm = reopen(self.init.hsm, &wrap, &context, draft.manifest())?;
         let founded = self.finish(draft, &token.node)?;
         SealingKey::derive(&k_hsm, &founded.secret.k_quorum(&set_id), context)?;
+
         self.destroy(&token)?;
         self.done(steps::dry_open(self.init.plan));
         Ok(())
@@ -66,6 +67,7 @@ impl Ceremony<'_> {
             let mine = stand_ins.iter().filter(move |it| it.kind == kind);
             mine.map(|it| PlannedHolder::of(it.key.public())).collect()
         };
+
         plan.unlock.holders = of(SetKind::Unlock);
         for (kind, set) in [
             (SetKind::Admin, &mut plan.admin),
@@ -84,6 +86,7 @@ impl Ceremony<'_> {
             .prefix(".dta-dry-")
             .tempdir_in(self.init.out_dir)
             .map_err(cannot("make", self.init.out_dir))?;
+
         let offer = draft.offer()?;
         for stand_in in stand_ins {
             let (kind, index) = (stand_in.kind, stand_in.index);
@@ -92,14 +95,17 @@ impl Ceremony<'_> {
             let write = |copy: u8, recipient| {
                 sharefile::write(medium.path(), copy, share, recipient).context(CANNOT_WRITE_SHARE)
             };
+
             reread(&write(1, &stand_in.holder.recipient)?)?;
             let path = write(2, recipient)?;
             files::forget_cached(&path);
             let opened = sharefile::open(&path, &stand_in.key)
                 .map_err(|error| not_read_back(index, error))?;
+
             let agreed = Turn::Scripted(Echo::Nowhere).take(&stand_in.key, &offer)?;
             draft.confirm((kind, index), opened, &agreed)?;
         }
+
         medium.close().map_err(cannot("remove", self.init.out_dir))
     }
 

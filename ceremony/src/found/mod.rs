@@ -1,4 +1,4 @@
-//! The ceremony that founds a D-TA.
+//! The initial key ceremony, which creates a D-TA.
 //!
 //! [`run()`] does the I/O with token, files and holders, in a fixed order. The logic without I/O is in [`Dealing`] and
 //! [`ManifestDraft`]. The ceremony talks to people through [`Prompter`](crate::terminal::Prompter).

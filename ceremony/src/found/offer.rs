@@ -1,4 +1,4 @@
-//! What the holders of a founding or a recovery see before they sign.
+//! What the holders in an initial ceremony or a recovery see before they sign.
 
 use base::Hex;
 use holder::{Line, shown};
@@ -55,6 +55,7 @@ impl Offer {
         } else {
             "founded"
         };
+
         let mut lines = vec![Line::text(format!(
             "{} is {how} with this manifest:",
             manifest.authority
@@ -70,7 +71,8 @@ impl Offer {
             let suites: Vec<_> = suites.iter().map(Name::as_str).collect();
             lines.push(Line::entry("  suites    ", suites.join(", ")));
         }
-        // The admin set of an existing D-TA has its own records, and may have changed since the founding.
+
+        // The admin set of an existing D-TA has its own records, and may have changed since the initial ceremony.
         let is_shown = |kind| kind != SetKind::Admin || before.is_none();
         for (kind, set) in manifest.sets().filter(|(kind, _)| is_shown(*kind)) {
             lines.push(Line::text(format!(
@@ -80,6 +82,7 @@ impl Offer {
             )));
             lines.extend(shown::roster(set.roster(), reader));
         }
+
         if let Some(before) = before {
             for change in SetChange::between(before, manifest) {
                 lines.push(Line::text(change));
@@ -89,6 +92,7 @@ impl Offer {
                 manifest.unlock.roster(),
             ));
         }
+
         lines.extend(self.of_plan.iter().cloned());
         lines
     }
@@ -124,6 +128,7 @@ impl Matter for Authorisation<'_> {
         if self.pins == 0 {
             lines.push(Line::note("No customer's pins vouch for this backup."));
         }
+
         lines.push(Line::text("You give your domain share and sign this manifest. That hands every key in the backup to these unlock \
              holders and this HSM."));
         lines

@@ -1,4 +1,4 @@
-//! The records of a founding or recovery: who attended, the signed transcript, and the three public files.
+//! The records of an initial ceremony or a recovery: who attended, the signed transcript, and the three public files.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -74,6 +74,7 @@ impl Ceremony<'_> {
             steps: self.steps.records().to_vec(),
             node: token.node.node.clone(),
         };
+
         let signature = Hex(self.sign(&token.node, &transcript.signed_bytes())?);
         let signed = SignedTranscript {
             transcript,
@@ -101,11 +102,13 @@ impl Ceremony<'_> {
             (VERIFIER_KEY_FILE, verifier.as_bytes()),
             (TRANSCRIPT_FILE, &transcript),
         ];
+
         let paths = contents.map(|(name, _)| self.init.out_dir.join(name));
         for (path, (_, bytes)) in paths.iter().zip(contents) {
             files::create(path, bytes, Privacy::Public).context(CANNOT_WRITE)?;
             self.leftovers.file(path);
         }
+
         self.done(steps::files());
         Ok(paths)
     }
@@ -136,6 +139,7 @@ impl Present {
             .and_then(|path| path.file_name())
             .map(|name| name.to_string_lossy().into_owned())
             .unwrap_or_default();
+
         let attendance = Attendance {
             index: seat.index,
             name: seat.holder.name.to_name(),
@@ -143,6 +147,7 @@ impl Present {
             share_file,
         };
         self.attendance.push((seat.set, attendance));
+
         self.dealt.push(Dealt {
             set: seat.set,
             index: seat.index,

@@ -1,5 +1,5 @@
-//! The first steps of the founding: prepare a place for its files, find the plan's token, and create the two keys on
-//! it.
+//! The first steps of the initial ceremony: prepare the directories for its files, find the plan's token, and create
+//! the two keys on it.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -33,6 +33,7 @@ impl Ceremony<'_> {
         if state.join("state.db").exists() {
             return Err(dta_exists(state, self.init.purpose));
         }
+
         refuse_one_place(state, out)?;
         refuse_used(state, |_| true)?;
         refuse_open(state)?;
@@ -41,6 +42,7 @@ impl Ceremony<'_> {
                 || PAGE_ENDINGS.iter().any(|ending| name.ends_with(ending))
                 || [MANIFEST_FILE, VERIFIER_KEY_FILE, TRANSCRIPT_FILE].contains(&name)
         })?;
+
         self.leftovers.make_directory(out).context(CANNOT_WRITE)?;
         self.leftovers.make_directory(state).context(CANNOT_WRITE)?;
         self.done(steps::outputs(self.shown(out), self.shown(state)));
@@ -67,9 +69,11 @@ impl Ceremony<'_> {
             let remedy = "put the right token into hsm.toml, or have the plan reviewed again";
             return Err(conflict(message).remedy_is(remedy));
         }
+
         if self.init.purpose != Purpose::Rehearse {
             Fitness::of(self.init.hsm, &info, Some(wanted.seal)).verdict()?;
         }
+
         self.leftovers.on(info.id());
         let model = format!(
             "{} {}, firmware {}",
@@ -79,7 +83,7 @@ impl Ceremony<'_> {
         Ok(info)
     }
 
-    /// Creates the keys of a founding, and names both after its unlock set.
+    /// Creates the keys of a new D-TA, and names both after its unlock set.
     pub(super) fn make_keys(&mut self, set_id: SetId, info: &TokenInfo) -> Result<Token> {
         Ok(Token {
             key: self.make_seal_key(set_id, Epoch::GENESIS, info)?,
@@ -98,6 +102,7 @@ impl Ceremony<'_> {
         let key_label = seal_key_label(set_id, epoch);
         // Record the key before creating it: if the reply is lost, the key may still exist.
         self.leftovers.key(key_label.as_str());
+
         let way = match (self.init.plan.token.seal, self.init.purpose) {
             // SoftHSM2 has OAEP with SHA-1 only.
             (SealWay::RsaOaepSha256, Purpose::Rehearse) => SealWay::RsaOaepSha1,

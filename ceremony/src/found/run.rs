@@ -1,4 +1,4 @@
-//! The founding: the I/O shell around [`Dealing`] and [`ManifestDraft`].
+//! The initial ceremony: the I/O shell around [`Dealing`] and [`ManifestDraft`].
 //!
 //! The steps run in a fixed order, from the plan to the state directory. `state.db` is created last, in one
 //! transaction, so no authority can start from an unfinished run. A failed run removes what it created and reports what
@@ -37,9 +37,9 @@ use crate::unlock::SeenFile;
 /// What the ceremony is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Found a D-TA on the plan's token.
+    /// Initialise a D-TA on the plan's token.
     Found,
-    /// Rehearse a founding on a throw-away token with the plan's label and a different serial number.
+    /// Rehearse the initial ceremony on a throw-away token with the plan's label and a different serial number.
     Rehearse,
     /// Move a D-TA that has lost its HSM to the plan's token.
     Recover,
@@ -66,7 +66,7 @@ pub struct Init<'a> {
     pub officer: Option<FirstOfficer<'a>>,
 }
 
-/// The result of a founding.
+/// The result of the initial ceremony.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The D-TA: hash of its genesis manifest.
@@ -142,10 +142,12 @@ impl<'a> Ceremony<'a> {
         check_founding(plan)?;
         self.done(steps::plan(plan));
         self.check_approvals()?;
+
         self.prepare_directories()?;
         let info = self.find_token()?;
         self.check_so_pin()?;
         self.dry_pass(&info)?;
+
         let dealing = Dealing::deal(&plan.unlock, plan.further(), &mut UnwrapErr(SysRng));
         let set_id = dealing.set_id();
         let token = self.make_keys(set_id, &info)?;
@@ -171,6 +173,7 @@ impl<'a> Ceremony<'a> {
         let verifier = verifier_key(founded.chain.authority_id(), &token.node);
         let [manifest, verifier_key, transcript_file] =
             self.publish(&founded, &transcript, &verifier.to_file())?;
+
         let commit = Commit {
             hsm: self.init.hsm,
             state_dir: self.init.state_dir,
@@ -186,10 +189,12 @@ impl<'a> Ceremony<'a> {
         };
         let make_state = |path: &Path| StateDir::create(path, genesis);
         commit.perform(&mut self.leftovers, make_state)?;
+
         // From here on, a D-TA depends on what was created.
         self.leftovers.keep_all();
         self.done(steps::commit(plan, self.shown(self.init.state_dir)));
         self.set_so_pin(&founded, &token).map_err(so_pin_pending)?;
+
         Ok(Report {
             authority_id: founded.chain.authority_id(),
             manifest_hash: founded.chain.current().hash(),
@@ -241,6 +246,7 @@ impl<'a> Ceremony<'a> {
         let Some(approval) = &self.init.plan.approval else {
             return Ok(());
         };
+
         let names = match self.init.purpose {
             Purpose::Rehearse => format!("nobody yet, of {}", approval.approvers.len()),
             Purpose::Found | Purpose::Recover => self.init.approved.names_for(self.init.plan)?,
@@ -261,6 +267,7 @@ impl<'a> Ceremony<'a> {
                 holder,
             }));
         }
+
         let offer = draft.offer()?.following(self.init.plan);
         let is_of_same =
             |one: usize, other: usize| seats[one].holder.sign_key == seats[other].holder.sign_key;
@@ -268,11 +275,13 @@ impl<'a> Ceremony<'a> {
         let mut waiting: VecDeque<_> = (0..seats.len()).filter(is_first).collect();
         let mut finished = vec![None; seats.len()];
         let mut present = Present::default();
+
         while let Some(at) = waiting.pop_front() {
             let own: Vec<_> = (at..seats.len())
                 .filter(|other| is_of_same(at, *other))
                 .collect();
             let mut dealt: Vec<_> = own.iter().map(|at| (seats[*at], Vec::new())).collect();
+
             let outcome = self.give_turn(draft, &offer, &mut dealt);
             let paths: Vec<_> = dealt.iter().flat_map(|(_, files)| files.clone()).collect();
             match outcome {
@@ -283,9 +292,11 @@ impl<'a> Ceremony<'a> {
                 }
                 outcome => outcome?,
             }
+
             for (at, (_, files)) in own.into_iter().zip(dealt) {
                 finished[at] = Some(files);
             }
+
             // The transcript lists holders in plan order, whatever order they came in.
             while let Some(files) = finished.get_mut(present.dealt.len()).and_then(Option::take) {
                 let seat = seats[present.dealt.len()];
@@ -302,8 +313,8 @@ impl<'a> Ceremony<'a> {
         Ok(present)
     }
 
-    /// One holder opens the key, agrees to the manifest, and takes the share of each of these seats. Each seat gets the
-    /// paths of its copies.
+    /// One holder decrypts their key, agrees to the manifest, and takes the share of each of these slots. Each slot
+    /// gets the paths of its copies.
     fn give_turn(
         &mut self,
         draft: &mut ManifestDraft,
@@ -313,6 +324,7 @@ impl<'a> Ceremony<'a> {
         let key = self.prompter.call(seats[0].0)?;
         let agreed = forgive_no(&key, self.prompter.turn().take(&key, offer))?;
         let agreed = agreed.ok_or(PrompterError::Later)?;
+
         for (at, (seat, paths)) in seats.iter_mut().enumerate() {
             if at > 0 {
                 self.prompter.go_on_to(*seat);
@@ -335,6 +347,7 @@ impl<'a> Ceremony<'a> {
                 .share(seat.set, seat.index)
                 .ok_or_else(|| no_such_share(seat.index))?;
             remember_successor(agreed.key().file(), share.genesis, draft.manifest())?;
+
             let medium = self.prompter.medium(seat, number)?;
             let pin = self.prompter.pin(seat, number)?;
             let copy = NewCopy {
@@ -347,11 +360,14 @@ impl<'a> Ceremony<'a> {
                 directory: self.init.out_dir,
                 label: &ShareLabel::new(&self.init.plan.authority, seat.set, &share.holder),
             };
+
+            // Record the files for cleanup even if the hand-over fails.
             let before = paths.len();
             let read_back = copy.hand_over(paths, |printed| self.prompter.read_page(seat, printed));
             for path in &paths[before..] {
                 self.leftovers.file(path);
             }
+
             let read_back = read_back.map_err(|error| not_handed_over(seat.index, error))?;
             draft.confirm((seat.set, seat.index), read_back, agreed)?;
         }
@@ -408,12 +424,14 @@ impl<'a> Ceremony<'a> {
         if let Some(early) = &mut self.early {
             return early.push(step);
         }
+
         let next = self.sequence.get(self.steps.records().len());
         assert_eq!(
             next.map(|next| next.name),
             Some(step.name),
             "steps must follow the order of `sequence`"
         );
+
         let total = u32::try_from(self.sequence.len()).unwrap_or(u32::MAX);
         let record = self.steps.note(step, self.prompter.now());
         self.prompter.report(record, total);
@@ -433,6 +451,7 @@ pub(super) fn check_founding(plan: &Plan) -> Result {
             "run `dta ceremony reshare` or `dta restore --new-hsm`; only a founding can be rehearsed",
         ));
     }
+
     if plan.follows.is_some() {
         let message = "the plan has `follows`, so it is for the admin set of an existing D-TA";
         return Err(conflict(message).remedy_is(
@@ -454,7 +473,8 @@ pub(crate) fn reopen(
         .with_exit(Exit::Failed)
 }
 
-/// The command started the HSM's process itself, so the usual advice to start it does not help.
+/// Replaces the remedy for an HSM process that is not running. The command started that process itself, so the usual
+/// advice to start it does not help.
 pub(crate) fn of_own_process(error: Error) -> Error {
     match error.downcast_ref() {
         Some(HsmError::NotRunning { .. }) => error.remedy_is(
@@ -464,8 +484,8 @@ pub(crate) fn of_own_process(error: Error) -> Error {
     }
 }
 
-/// Records a recovery's manifest beside a new holder's key. A founding needs no record, because each share names its
-/// genesis manifest.
+/// Records a recovery's manifest beside a new holder's key. The initial ceremony needs no record, because each share
+/// names its genesis manifest.
 fn remember_successor(
     key_file: Option<&Path>,
     authority: AuthorityId,

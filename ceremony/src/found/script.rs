@@ -1,5 +1,5 @@
-//! The script for a founding. Its steps and screen lines come from [`steps::sequence`], which the ceremony itself
-//! follows.
+//! The script for the initial ceremony. Its steps and screen lines come from [`steps::sequence`], which the ceremony
+//! itself follows.
 
 use base::Result;
 use operator_protocol::plan::{Plan, SetPlan};
@@ -16,10 +16,10 @@ use crate::script::parts::{
 };
 
 impl Script {
-    /// The script for the founding in `plan`.
+    /// The script for the initial ceremony in `plan`.
     ///
     /// # Errors
-    /// When that founding could not be carried out.
+    /// When that ceremony could not be carried out.
     pub fn of_founding(plan: &Plan) -> Result<Self> {
         check_founding(plan)?;
         Ok(Self::new("Ceremony script", plan, sections(plan)))
@@ -44,6 +44,7 @@ fn roles(plan: &Plan) -> Section {
         threshold.n(),
         threshold.m()
     );
+
     let mut around = Vec::new();
     for (kind, set) in plan.sets() {
         if kind != SetKind::Unlock {
@@ -56,6 +57,7 @@ fn roles(plan: &Plan) -> Section {
         around.extend(people(head, set));
     }
     around.extend(approvers(plan.approval.as_ref()));
+
     parts::roles(told, around)
 }
 
@@ -87,6 +89,7 @@ fn materials(plan: &Plan) -> Section {
             "the HSM's current SO PIN; it is tried once, and is no longer valid after the last step",
         ));
     }
+
     parts::materials(entries, plan.approval.as_ref())
 }
 
@@ -113,7 +116,8 @@ fn steps(plan: &Plan) -> Section {
     }
 }
 
-/// The screens of a founding or a recovery. A holder's first share is preceded by their coming to the keyboard.
+/// The screens of an initial ceremony or a recovery. Before a holder's first share, the script calls them to the
+/// keyboard.
 pub(crate) fn screens(plan: &Plan, sequence: Vec<Step>) -> Vec<Entry> {
     let mut holders = plan.sets().flat_map(|(_, set)| &set.holders);
     let mut came = Vec::new();
@@ -137,6 +141,7 @@ fn after(plan: &Plan) -> Section {
     entries.push(to_do(
         "command: dta ceremony verify --transcript transcript.json --manifest manifest.json --plan plan.toml --vkey authority.vkey",
     ));
+
     if plan.admin.is_some() {
         entries.push(to_do(
             "command: dta ceremony admin status --site NAME - it says: follows it",
@@ -145,6 +150,7 @@ fn after(plan: &Plan) -> Section {
             "every note and file containing the HSM's old SO PIN is destroyed",
         ));
     }
+
     entries.push(to_do(
         "the HSM is backed up with its new keys, if it allows that",
     ));
@@ -152,6 +158,7 @@ fn after(plan: &Plan) -> Section {
     entries.push(to_do(
         "every witness has a copy of manifest.json, authority.vkey and transcript.json",
     ));
+
     Section {
         title: "Afterwards",
         entries,
@@ -176,6 +183,7 @@ fn exceptions(plan: &Plan) -> Section {
         "Write down the error. The command removes what it created and lists each item. {failed}"
     );
     let killed = format!("{killed} Otherwise use new directories and start section 4 again.");
+
     parts::exceptions([
         (
             "A holder is absent, or a key file does not open",

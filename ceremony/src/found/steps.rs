@@ -1,4 +1,4 @@
-//! The steps of a founding, of a recovery and of a rehearsal's drill.
+//! The steps of the initial ceremony, of a recovery and of a rehearsal's drill.
 //!
 //! [`sequence`] lists the steps for a plan, with blanks for facts not yet known. The ceremony can report only the next
 //! step in that list. So a script has exactly the steps that happen.
@@ -18,7 +18,7 @@ pub(super) const SHARE: [&str; 3] = ["share", "admin-share", "domain-share"];
 pub(crate) const DOMAIN_KEY: &str = "domain-key";
 const TRANSCRIPT: &str = "transcript";
 
-/// Every step of the founding for `plan`, in order.
+/// Every step of the initial ceremony for `plan`, in order.
 #[must_use]
 pub fn sequence(plan: &Plan) -> Vec<Step> {
     all(plan, false)
@@ -41,16 +41,19 @@ fn all(plan: &Plan, recovery: bool) -> Vec<Step> {
     if recovery {
         steps.extend([domain_key(BLANK), open_backup(BLANK), compare(BLANK)]);
     }
+
     steps.extend([dry_deal(plan), dry_shares(plan), dry_open(plan)]);
     steps.extend([seal_key(plan, BLANK), node_key(BLANK, BLANK, BLANK)]);
     steps.extend(plan.sets().map(|(set, _)| deal(plan, set, BLANK)));
     steps.extend([manifest(plan, BLANK), k_hsm()]);
+
     for (set, planned) in plan.sets() {
         let seats = planned.threshold.indexes().zip(&planned.holders);
         steps.extend(seats.map(|(index, holder)| share(plan, set, index, &holder.name)));
     }
     steps.extend(plan.sets().map(|(set, _)| open_set(plan, set)));
     steps.extend(recovery.then(|| authorise(BLANK)));
+
     steps.extend([transcript(BLANK), files(), commit(plan, BLANK)]);
     steps.extend(admin.then(|| so_pin_set(plan)));
     steps

@@ -1,4 +1,4 @@
-//! Verifies the public files of a founding.
+//! Verifies the public files of the initial ceremony.
 
 use audit::VerifierKey;
 use operator_protocol::plan::Plan;
@@ -26,10 +26,10 @@ pub struct FoundingPapers<'a> {
     pub verifier: Option<&'a VerifierKey>,
 }
 
-/// Verifies the documents of a founding.
+/// Verifies the documents of the initial ceremony.
 ///
 /// # Errors
-/// [`Misfit`]: the first thing that does not fit.
+/// [`Misfit`]: the first mismatch.
 pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
     let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
     let chain = ManifestChain::verify(vec![papers.manifest.clone()])?;
@@ -38,6 +38,7 @@ pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
         CeremonyKind::Rehearsal => return Err(Misfit::Rehearsal),
         _ => return Err(Misfit::OtherCeremony),
     }
+
     let node = signed_by_node(papers.transcript, chain.genesis())?;
     check_manifest(transcript, &chain, chain.genesis())?;
     check_plan(transcript, plan, chain.genesis())?;
@@ -45,6 +46,7 @@ pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
     let approvals = check_approvals(&transcript.approvals, plan)?;
     check_steps(&transcript.steps, &steps::recorded(&steps::sequence(plan)))?;
     check_verifier(papers.verifier, chain.authority_id(), node)?;
+
     let mut proven = vec![
         format!(
             "the manifest is the genesis of {} and is signed by {}",
@@ -60,6 +62,7 @@ pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
             transcript.tool
         ),
     ];
+
     // Insert them after the line about the unlock holders.
     proven.splice(1..1, further);
     if papers.verifier.is_some() {
@@ -106,6 +109,7 @@ fn check_further_set(
     let (Some(set), Some(planned)) = (chain.genesis().set(kind), plan.set(kind)) else {
         return Err(Misfit::Confirmation(kind));
     };
+
     same("sets.set_id", &recorded.set_id, the, &set.set_id())?;
     same("sets.epoch", &recorded.epoch, the, &set.epoch())?;
     same("sets.m", &recorded.m, the, &set.threshold().m())?;
@@ -113,10 +117,12 @@ fn check_further_set(
     same("sets.m", &recorded.m, "the plan", &planned.threshold.m())?;
     same("sets.n", &recorded.n, "the plan", &planned.threshold.n())?;
     check_roster(set, planned, &recorded.present)?;
+
     let hash = chain.genesis().hash();
     if !confirmed(hash, (kind, set), &recorded.confirmations) {
         return Err(Misfit::Confirmation(kind));
     }
+
     Ok(format!(
         "the {kind} set is {}, and each of its holders has confirmed that their share opens: {}",
         set.threshold(),

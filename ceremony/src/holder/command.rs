@@ -88,6 +88,7 @@ pub(crate) fn run_new(args: NewArgs) -> Result {
         None => HolderSecrets::generate(&args.name)?,
     };
     let (secret, public) = key.write(&args.dir, &passphrase)?;
+
     let facts = key.public();
     if is_json() {
         let mut report = report_of(facts);
@@ -95,6 +96,7 @@ pub(crate) fn run_new(args: NewArgs) -> Result {
         report["public_file"] = json!(public);
         return print_json(&report);
     }
+
     let told = [
         (&secret, "secret: keep it apart from its passphrase"),
         (&public, "public: give it to the plan's author"),
@@ -125,6 +127,7 @@ fn plugin_identity(args: &NewArgs) -> Result<Option<PluginIdentity>> {
     let (Some(recipient), Some(file)) = (&args.recipient, &args.identity_file) else {
         return Ok(None);
     };
+
     let text = base::text::tidy(&files::read_text(file, LONGEST_IDENTITY)?);
     let mut lines = text.lines().map(str::trim);
     let identity = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
@@ -147,6 +150,7 @@ pub(crate) fn run_inspect(args: InspectArgs) -> Result {
             args.passphrase_file.as_deref(),
         )?))
     };
+
     if let Some(page) = &args.paper {
         return inspect_page(&args, page, key()?.as_ref());
     }
@@ -158,6 +162,7 @@ pub(crate) fn run_inspect(args: InspectArgs) -> Result {
         let key = key()?.expect("clap asks for a file, --paper or --holder-key");
         return show_public(key.public());
     };
+
     match (
         key()?,
         HolderPublic::parse(&files::read(file, LONGEST_PUBLIC_FILE)?),
@@ -183,6 +188,7 @@ fn show_public(public: &HolderPublic) -> Result {
         report["kind"] = json!("holder");
         return print_json(&report);
     }
+
     println!(
         "public file of holder {}, signed by its own key",
         public.name
@@ -205,6 +211,7 @@ fn show_outside(name: Option<ShareFileName>) -> Result {
             "copy": name.map(|name| name.copy),
         }));
     }
+
     println!("a share, sealed to its holder; nothing was opened");
     match name {
         Some(name) => {
@@ -226,6 +233,7 @@ fn inspect_page(args: &InspectArgs, path: &std::path::Path, key: Option<&HolderS
     if let Some(key) = key {
         return show_share(args, "paper", Some(page.copy()), page.unseal(key)?);
     }
+
     if is_json() {
         return print_json(&json!({
             "kind": "share",
@@ -236,6 +244,7 @@ fn inspect_page(args: &InspectArgs, path: &std::path::Path, key: Option<&HolderS
             "checksum": page.checksum(),
         }));
     }
+
     println!(
         "a share on paper, {}; nothing was opened",
         page.form().describe()
@@ -254,6 +263,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
     if opened {
         prompts::open_share(unsealed, args.pin_file.as_deref())?;
     }
+
     if is_json() {
         return print_json(&json!({
             "kind": "share",
@@ -271,6 +281,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
             "pin": pin,
         }));
     }
+
     println!(
         "share {} of {}, {} needed",
         share.index,
@@ -288,6 +299,7 @@ fn show_share(args: &InspectArgs, medium: &str, copy: Option<u8>, unsealed: Unse
         Some(copy) => println!("copy      {copy}, on {medium}"),
         None => println!("copy      not in the file name, on {medium}"),
     }
+
     let pin = match (pin, opened) {
         (false, _) => "none",
         (true, true) => "yes, and it opens the share",
@@ -315,12 +327,14 @@ fn kind_of(args: &InspectArgs, share: &ShareHeader) -> Result<Option<SetKind>> {
         let message = format!("{}: {why}", path.display());
         Error::new(Exit::Refused, message).remedy_is(remedy)
     };
+
     let json = files::read_json(path, LONGEST_CHAIN)?;
     let chain = ManifestChain::from_json(json.as_bytes()).or_else(|not_a_chain| {
         let genesis = SignedManifest::from_json(json.as_bytes()).map_err(|_| not_a_chain)?;
         ManifestChain::verify(vec![genesis])
     });
     let chain = chain.map_err(|error| refused(error.to_string(), error.remedy()))?;
+
     if chain.authority_id() != share.genesis {
         let why = format!(
             "it belongs to authority {}, but the share belongs to {}",
@@ -332,6 +346,7 @@ fn kind_of(args: &InspectArgs, share: &ShareHeader) -> Result<Option<SetKind>> {
             "pass the manifest of the share's own authority",
         ));
     }
+
     match chain.find_set(&share.set_id) {
         Some((kind, _)) => Ok(Some(kind)),
         None => Err(refused(

@@ -74,6 +74,7 @@ pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
     }
     let holder = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let share = args.source.open(&holder)?;
+
     let pin = new_pin(&args, &holder)?;
     let medium = match (args.onto, args.without_key, &pin) {
         (Medium::File, ..) => hand_over::Medium::File,
@@ -84,6 +85,7 @@ pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
                 .remedy_is("pass --new-pin-file, or leave --without-key out"));
         }
     };
+
     let copy = NewCopy {
         share: share.share(),
         number: args.copy,
@@ -108,6 +110,7 @@ pub(crate) fn run_duplicate(args: DuplicateArgs) -> Result {
     if is_json() {
         return print_json(&json!({ "copy": args.copy, "pin": pin.is_some(), "files": paths }));
     }
+
     for path in &paths {
         println!("{}", path.display());
     }
@@ -149,6 +152,7 @@ fn new_pin(args: &DuplicateArgs, holder: &HolderSecrets) -> Result<Option<ShareP
             prompts::choose_pin(args.copy, name)?
         }
     };
+
     if pin.as_ref().is_some_and(SharePin::is_digits) && !is_json() {
         print_wrapped(
             "note: ",
@@ -170,6 +174,7 @@ fn read_back(args: &DuplicateArgs, files: &PageFiles) -> Result<Page> {
                 let remedy = "name the file that the scanner will write";
                 return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
             }
+
             if !is_json() {
                 screens::print_page(files);
                 print_wrapped("", &format!("Waiting for its scan: {}", scan.display()));

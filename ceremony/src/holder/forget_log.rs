@@ -47,6 +47,7 @@ pub(crate) fn run_forget_log(args: &ForgetLogArgs) -> Result {
         return Err(Error::new(Exit::Refused, error).remedy_is(remedy));
     };
     memory.save(&seen)?;
+
     if is_json() {
         return print_json(&json!({ "forgotten": { "size": log.size, "root": log.root } }));
     }

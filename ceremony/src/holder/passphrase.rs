@@ -42,6 +42,7 @@ pub(crate) fn run(args: &PassphraseArgs) -> Result {
     {
         Passphrase::from_file(missing)?;
     }
+
     let key = screens::open_key(&args.holder_key, args.passphrase_file.as_deref())?;
     let new = match &args.new_passphrase_file {
         Some(file) => Passphrase::chosen_from_file(file, key.name().as_str())?,
@@ -51,6 +52,7 @@ pub(crate) fn run(args: &PassphraseArgs) -> Result {
             .and_then(|()| screens::choose_passphrase(key.name()))?,
     };
     key.rewrite(&args.holder_key, &new)?;
+
     if is_json() {
         return print_json(&json!({ "name": key.name().as_str(), "key_file": args.holder_key }));
     }

@@ -14,13 +14,13 @@ use crate::terminal::{Turn, screens};
 use crate::unlock::SeenFile;
 use crate::unlock::answering::{self, Outbox, signed_note};
 
-/// A holder with an opened key.
+/// A holder who signs for a split, with their decrypted key.
 pub(crate) struct Signer<'a> {
     pub(crate) key: &'a HolderSecrets,
     pub(crate) key_file: &'a Path,
-    /// The holder's share, if it is at hand. It only vouches for the request.
+    /// The holder's share, if supplied. It serves only to verify the request.
     pub(crate) share: Option<&'a ShareHeader>,
-    /// `--seen`
+    /// The holder's checkpoint file, if `--seen` names one.
     pub(crate) seen: Option<&'a Path>,
     pub(crate) turn: Turn,
 }

@@ -109,11 +109,13 @@ pub fn run_join(args: &JoinArgs) -> Result {
         [file] => args.give_file(file)?,
         several => return args.give_files(several),
     };
+
     if let Some(out) = &args.out {
         let request = args.request_of(&report)?;
         let until = request.session.session.expires;
         return write_request_file(out, (&request.to_armour(), until));
     }
+
     let signs = answers.is_empty() && !args.show && !args.abort;
     let joins = signs && args.joins(&report)?;
     if joins {
@@ -123,7 +125,8 @@ pub fn run_join(args: &JoinArgs) -> Result {
         args.sign(&mut report)
             .inspect_err(|_| args.say_still_open(&report))?;
     }
-    // An order with false keys for this D-TA has no such words, and joining it says so.
+
+    // An order with false keys for this D-TA has no such fingerprint. An attempt to join it reports that.
     let own = order_of(&report)
         .filter(|_| args.show)
         .and_then(|(order, _)| {
@@ -133,6 +136,7 @@ pub fn run_join(args: &JoinArgs) -> Result {
             )
             .ok()
         });
+
     if is_json() {
         let mut all = serde_json::json!(report);
         if let Some(own) = own {
@@ -140,6 +144,7 @@ pub fn run_join(args: &JoinArgs) -> Result {
         }
         return print_json(&all);
     }
+
     args.print(&report, joins);
     own.map_or(Ok(()), |own| read_out_own(&own.0))
 }
@@ -171,6 +176,7 @@ impl JoinArgs {
         if has_flags || !self.parties.is_empty() || !self.heard.is_empty() {
             return Ok(true);
         }
+
         match &report.joined {
             None if !console::can_ask() => Err(usage("--party is needed").remedy_is(
                 "pass --party with the .vkey files of each party, or --heard with the words of each other party",
@@ -189,6 +195,7 @@ impl JoinArgs {
             Some(consent) if consent.progress.missing > 0 => consent.progress.signed.clone(),
             _ => return Ok(()),
         };
+
         let request = self.request_of(report)?;
         let given = Given {
             holder_keys: &self.holder_keys,
@@ -196,6 +203,7 @@ impl JoinArgs {
             ..Given::default()
         };
         let turn = given.turn(Echo::Stderr);
+
         let sign = |key_file: &Path, key: &HolderSecrets| {
             let signer = Signer {
                 key,
@@ -207,6 +215,7 @@ impl JoinArgs {
             *report = self.give(signer.sign(&request)?.0)?;
             Ok(())
         };
+
         if !self.holder_keys.is_empty() {
             signers::in_order(Arrivals::of(&given)?, sign)?;
         } else if turn == Turn::AtTerminal && console::ask_yes("Are the holders here to sign?")? {
@@ -239,6 +248,7 @@ impl JoinArgs {
             refused(format!("customer {} has sent no order for a split", self.name))
                 .remedy_is("the customer begins with `dta request split`; after a restart here, it must ask again")
         })?;
+
         let parties = match files.is_empty() {
             true => self.hear(order)?,
             false => files,
@@ -250,7 +260,8 @@ impl JoinArgs {
             )
         })?;
         tell_lines(&screens::rows(&splits::describe(order, &names, before)))?;
-        // The words are not on the screen yet, so they can only come from the customer.
+
+        // The fingerprint is not on the screen yet, so it can only come from the customer.
         match &self.words {
             Some(typed) => compare(typed, order)?,
             None => compare(
@@ -258,6 +269,7 @@ impl JoinArgs {
                 order,
             )?,
         }
+
         self.socket.call(Op::SplitJoin {
             name: self.name.clone(),
             split: order.hash(),
@@ -319,6 +331,7 @@ impl JoinArgs {
                 refused("no split of this customer is waiting for holders").remedy_is(remedy)
             );
         };
+
         Ok(ConsentRequest::new(
             consent.session,
             manifest_chain(&self.socket)?,
@@ -331,6 +344,7 @@ impl JoinArgs {
     fn print(&self, report: &SplitReport, has_just_joined: bool) {
         let name = &self.name;
         let say = |text: String| print_wrapped("", &text);
+
         if let Some(joined) = &report.joined {
             // Whoever has just joined has seen the group.
             if !has_just_joined {
@@ -347,6 +361,7 @@ impl JoinArgs {
             }
             say(self.what_next(joined));
         }
+
         match (&report.joined, &report.offered) {
             _ if self.abort => say(format!("This D-TA has left the split of {name}.")),
             (_, Some(_)) => say(format!("An order of {name} is waiting for you to join.")),
@@ -364,6 +379,7 @@ impl JoinArgs {
                 false => "Joined. Once the customer has its new file, run `dta backup`.".to_owned(),
             };
         };
+
         let until = consent.session.session.expires;
         let next = match consent.progress.missing_in_words() {
             Some(missing) => format!(
@@ -376,6 +392,7 @@ impl JoinArgs {
                  new file, run `dta backup`."
             ),
         };
+
         format!(
             "{next} To withdraw the split, run `dta customer join {} --abort`.",
             self.name

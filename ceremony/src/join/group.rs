@@ -1,4 +1,4 @@
-//! The new group: as the other operators describe it.
+//! The identities and node keys of the new group's members, as their operators supply them.
 
 use std::path::Path;
 
@@ -28,6 +28,7 @@ fn read_vkey(path: &Path) -> Result<Vouched> {
         .because(cause)
         .remedy_is("ask that D-TA's operator for the output of `dta audit vkey`")
     };
+
     let file = files::read_text(path, LONGEST_VKEY)?;
     let key =
         text::parse(&file, VerifierKey::from_file).map_err(|error| unusable(error.to_string()))?;
@@ -47,6 +48,7 @@ fn vouched(name: &str, key: &VerifierKey) -> Result<Vouched, String> {
     let node_keys = key
         .public_keys()
         .map(|bytes| VerifyingKey::from_raw(bytes).map(NodeKey));
+
     Ok(Vouched {
         name: name.to_owned(),
         authority: authority.unwrap_or_default().parse()?,

@@ -1,7 +1,8 @@
-//! Operators vouch for their D-TAs to each other by voice, in place of `.vkey` files.
+//! Operators attest their D-TAs to each other by voice, in place of `.vkey` files.
 //!
-//! Each member has words of its own for an order. An operator's tool shows them only if the order has the D-TA's true
-//! keys. So whoever hears them from that operator knows that both have the same order, and whose entry that is.
+//! Each member has its own fingerprint for a split order. An operator's tool shows that fingerprint only if the order
+//! has the D-TA's true keys. So whoever hears it from that operator knows that both have the same order, and which
+//! member is that operator's.
 
 use base::error::{refused, usage};
 use base::{Hash, Result, sha256};
@@ -17,7 +18,7 @@ const OTHERS: Needed = Needed {
     instead: "pass --heard or --party for each",
 };
 
-/// The hash behind the words that this D-TA's operator reads out.
+/// The hash behind the fingerprint that this D-TA's operator reads out.
 pub(super) fn own_hash(order: &Order, own: &Vouched) -> Result<Hash> {
     let is_true = |member: &&Member| {
         member
@@ -41,23 +42,25 @@ fn hash_of(order: &Order, member: &Member) -> Hash {
     sha256(&parts.concat())
 }
 
-/// The parties of the order, each vouched for by its operator's words. Asks for those that `heard` lacks.
+/// The parties of the order, each attested by its operator's fingerprint. Asks for those that were not passed as flags.
 pub(super) fn parties(
     order: &Order,
     own: Vouched,
     heard: &[(String, String)],
 ) -> Result<Vec<Vec<Vouched>>> {
-    // Words do not say which machines belong together.
+    // Fingerprints do not say which machines belong together.
     if usize::from(order.parties()) < order.members.len() {
         return Err(
             usage("--party is needed, since a party of this group has several machines")
                 .remedy_is("pass --party with the .vkey files of each party"),
         );
     }
+
     let mut known = vec![own];
     for (name, typed) in heard {
         known.push(identify(order, &known, name, typed)?);
     }
+
     while known.len() < order.members.len() {
         let (number, others) = (known.len(), order.members.len() - 1);
         let name = console::ask(
@@ -73,6 +76,7 @@ pub(super) fn parties(
             Err(error) => console::complain(&error, error.remedy()),
         }
     }
+
     Ok(known.into_iter().map(|one| vec![one]).collect())
 }
 
@@ -85,10 +89,12 @@ fn identify(order: &Order, known: &[Vouched], name: &str, typed: &str) -> Result
             "have that operator read them again; if they still differ, the order does not name that D-TA, so do not join",
         )
     })?;
+
     if let Some(same) = known.iter().find(|one| one.authority == member.authority) {
         return Err(refused(format!("these are the words of {}", same.name))
             .remedy_is("type those of another party"));
     }
+
     Ok(Vouched {
         name: name.to_owned(),
         authority: member.authority,

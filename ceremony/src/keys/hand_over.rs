@@ -1,7 +1,8 @@
-//! Hands one copy of a share to its holder: seals it, writes it as a file or a page, reads it back, opens it and
+//! Hands one copy of a share to its holder: encrypts it, writes it as a file or a page, reads it back, decrypts it and
 //! compares it.
 //!
-//! A founding, a recovery, a reshare, a new admin set and `dta holder duplicate` all make their copies here.
+//! The initial ceremony, a recovery, a reshare, a new admin set and `dta holder duplicate` all create their copies
+//! here.
 
 use std::path::{Path, PathBuf};
 
@@ -37,11 +38,11 @@ pub enum Medium {
 /// A copy to be made.
 pub(crate) struct NewCopy<'a> {
     pub share: &'a Share,
-    /// From 1.
+    /// The number of the copy, from 1.
     pub number: u8,
     pub medium: Medium,
     pub pin: Option<&'a SharePin>,
-    /// The copy is sealed to this recipient, and read back with `key`.
+    /// The copy is encrypted to this recipient, and read back with `key`.
     pub recipient: &'a ShareRecipient,
     pub key: &'a HolderSecrets,
     pub directory: &'a Path,
@@ -101,15 +102,18 @@ impl NewCopy<'_> {
                 )));
             }
         };
+
         let page =
             &Page::seal(self.share, self.number, protection).map_err(HandOverError::Paper)?;
         let files = &PageFiles::write(self.directory, self.label, &self.share.header(), page)
             .map_err(HandOverError::Paper)?;
         written.extend(files.paths().map(PathBuf::from));
+
         let back = read_page(Printed { page, files }).map_err(HandOverError::NotRead)?;
         if back != *page {
             return Err(HandOverError::Paper(PaperError::OtherPage));
         }
+
         let opened = back
             .unseal(self.key)
             .and_then(|unsealed| Ok(unsealed.with_pin(self.pin)?));
@@ -127,10 +131,13 @@ impl NewCopy<'_> {
             outcome => outcome.map_err(HandOverError::Write)?,
         };
         written.push(path.clone());
+
+        // Read from the medium, not from the page cache.
         files::forget_cached(&path);
         let opened = sharefile::unseal(&path, self.key)
             .and_then(|unsealed| unsealed.with_pin(self.pin))
             .map_err(HandOverError::ReadBack)?;
+
         match aws_lc_rs::constant_time::verify_slices_are_equal(
             opened.encoded(),
             &self.share.encode(),

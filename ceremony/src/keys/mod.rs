@@ -1,5 +1,5 @@
 //! A holder's secrets at a terminal. The crate `holder` has the key file and share files. This module adds shares on
-//! paper, the hand-over of a new copy, and the trial of a hardware key.
+//! paper, the hand-over of a new copy, and the test of a hardware key.
 
 pub(crate) mod hand_over;
 pub mod paper;

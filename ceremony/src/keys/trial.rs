@@ -1,4 +1,4 @@
-//! Tries a holder's key on this machine with a text that is no secret, before a ceremony depends on it.
+//! Tests a holder's key on this machine with a text that is no secret, before a ceremony depends on it.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -46,7 +46,7 @@ impl UnusableKey {
     }
 }
 
-/// Has the recipient's plugin, if it needs one, seal a text. Most plugins do that without the hardware.
+/// Has the recipient's plugin, if it needs one, encrypt a text. Most plugins do that without the hardware.
 ///
 /// # Errors
 /// When the plugin is missing, or fails.
@@ -79,6 +79,7 @@ pub fn try_plugins_of_quorum(set: &SetDescription) -> Result<(), UnusableKey> {
         try_plugin(&holder.name, &recipient).err()
     });
     let mut failed: Vec<_> = failed.collect();
+
     let spare = set.threshold().n() - set.threshold().m();
     match failed.len() > usize::from(spare) {
         true => Err(failed.remove(0)),
@@ -86,7 +87,7 @@ pub fn try_plugins_of_quorum(set: &SetDescription) -> Result<(), UnusableKey> {
     }
 }
 
-/// Seals a text to `recipient` and opens it with `key`. A hardware key must be plugged in.
+/// Encrypts a text to `recipient` and decrypts it with `key`. A hardware key must be plugged in.
 ///
 /// # Errors
 /// When either fails.

@@ -89,17 +89,20 @@ pub(crate) fn run(args: RecoverArgs) -> Result {
     if args.pins.is_empty() && !args.without_pins {
         return Err(nothing_vouches());
     }
+
     let plan = PlanFile::approved(&args.plan, &args.deal.approvals)?.plan(is_json())?;
     let approved = read_approvals(&args.deal.approvals, &plan)?;
     let backup = read_backup(&args.backup)?;
     let checkpoint = args.checkpoint.as_deref().map(read_note).transpose()?;
     let pins = read_pins(&args.pins, backup.chain().authority_id())?;
+
     plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
     let mut prompter = prompter(&args, &plan)?;
     if !is_json() {
         print_notices(&plan.notices());
         say_changes(&plan, backup.chain().current());
     }
+
     let child = spawn_hsm(&args.hsm_config)?;
     let hsm = child.client();
 
@@ -184,6 +187,7 @@ fn prompter(args: &RecoverArgs, plan: &Plan) -> Result<Box<dyn Prompter>> {
     let Some(prompter) = args.deal.prompter(plan, shares)? else {
         return Ok(Box::new(Terminal::begin()?));
     };
+
     let judged: fn(&Judgement, &HolderName) = if is_json() {
         print_refusal
     } else {
@@ -208,6 +212,7 @@ fn announce(recovered: &Recovered) -> Result {
         before,
         ..
     } = recovered;
+
     if is_json() {
         return print_json(&json!({
             "authority_id": authority_id,
@@ -230,6 +235,7 @@ fn announce(recovered: &Recovered) -> Result {
             "transcript": recovered.transcript,
         }));
     }
+
     println!(
         "\nThe D-TA is recovered, and {} holders can open it. Master keys: {}.",
         recovered.threshold, recovered.master_keys
@@ -244,6 +250,7 @@ fn announce(recovered: &Recovered) -> Result {
     for path in papers {
         println!("  {}", path.display());
     }
+
     print_wrapped("Revoked identities: ", crate::cli::backup::REVOCATIONS_LOST);
     say_when_to_delete();
     print_wrapped(
@@ -251,6 +258,7 @@ fn announce(recovered: &Recovered) -> Result {
         "give every customer the new node key (authority.vkey); their own keys are unchanged. Unless `dta restore` \
          leads this recovery, give the authority a new anchor_dir: the old one belongs to the old log.",
     );
+
     screens::read_out([
         ("authority id", authority_id.as_bytes()),
         ("transcript  ", transcript_hash.as_bytes()),

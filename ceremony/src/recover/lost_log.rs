@@ -49,6 +49,7 @@ impl LostLog {
         let in_copy = copy
             .map(|copy| read_copy(copy, &verifier, &at_backup, given.as_ref()))
             .transpose()?;
+
         let mut known = Self {
             last: at_backup,
             source: Source::Backup,
@@ -64,6 +65,7 @@ impl LostLog {
                     "stop: one of the two is forged; ask the witnesses, and find out who had access to the node key",
                 ));
             }
+
             if theirs.size == have.size {
                 known.source = Source::Same;
             } else if theirs.size > have.size {
@@ -73,6 +75,7 @@ impl LostLog {
                 };
             }
         }
+
         if let Some(in_copy) = in_copy {
             known.source = Source::Copy;
             if in_copy.head().size > known.last.head().size {
@@ -128,6 +131,7 @@ fn read_copy(
         known,
         ..VerifyOptions::default()
     };
+
     let damaged = format!(
         "the copy of the lost log in {} is damaged or does not match the known checkpoints",
         copy.display()
@@ -135,6 +139,7 @@ fn read_copy(
     auditor::verify(copy, verifier, options)
         .context(damaged)
         .with_exit(Exit::Refused)?;
+
     let note = files::read(&copy.join("checkpoint"), LONGEST_NOTE)?;
     open(&String::from_utf8_lossy(&note), verifier)
 }

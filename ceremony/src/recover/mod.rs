@@ -1,8 +1,8 @@
 //! `recover`: moves a D-TA that has lost its HSM to another, using only a backup and the domain set.
 //!
-//! It runs offline, in a fixed order. It reuses parts of the founding: preparing the token, the dry pass, and handing
-//! out shares. The domain key exists only from when M holders have given their shares until everything in the backup is
-//! opened and checked.
+//! A recovery runs offline, in a fixed order. It reuses parts of the initial ceremony: preparing the token, the dry
+//! pass, and handing out shares. The domain key exists only from when M holders have given their shares until
+//! everything in the backup is decrypted and checked.
 //!
 //! The domain holders sign the new manifest in the turn in which they give their shares. So the manifest is drafted
 //! before they are called, with the keys on the token that it names. The transcript's order of steps is part of its format,
@@ -126,6 +126,7 @@ pub fn run(recover: Recover<'_>, prompter: &mut dyn Prompter) -> Result<Recovere
         tool: recover.tool,
         officer: None,
     };
+
     let mut run = Run {
         recover,
         ceremony: Ceremony::new(init, prompter),
@@ -155,6 +156,7 @@ impl Run<'_> {
         keep_from_recovered(plan, backup).with_exit(Exit::Refused)?;
         self.ceremony.done(steps::plan(plan));
         self.ceremony.check_approvals()?;
+
         self.ceremony.prepare_directories()?;
         let log = LostLog::compare(backup, self.recover.checkpoint, self.recover.log)?;
         self.ceremony.done(steps::backup(
@@ -162,16 +164,21 @@ impl Run<'_> {
             backup.generation(),
             Hex(backup.sha256()),
         ));
+
         let info = self.ceremony.find_token()?;
         refuse_living_token(self.recover.hsm, backup.chain(), &info.serial)?;
+
+        // Draft the manifest now, so that the domain holders can sign it in their turns. Its steps are recorded later.
         let (mut drafted, drafting) = self
             .ceremony
             .ahead(|ceremony| draft(ceremony, backup, &info))?;
         self.name_keys(&drafted.token);
+
         let (domain_key, quorum) = self.collect(&mut drafted.draft)?;
         let opened = self.open_backup(&domain_key)?;
         // The key is no longer needed, and handing out shares may take hours.
         drop(domain_key);
+
         self.compare(&opened, &log)?;
         let before = log.last;
         for step in drafting {
@@ -186,10 +193,12 @@ impl Run<'_> {
             k_hsm,
         } = drafted;
         let (set_id, epoch, hash) = (context.set_id, context.epoch, draft.manifest().hash());
+
         let present = self.ceremony.hand_out(&mut draft)?;
         let founded = self.ceremony.finish(draft, &token.node)?;
         self.ceremony.done(steps::open_set(plan, SetKind::Unlock));
         self.ceremony.done(steps::authorise(names(&quorum)));
+
         let k_quorum = founded.secret.k_quorum(&set_id);
         let key = SealingKey::derive(&k_hsm, &k_quorum, context)?;
 
@@ -201,6 +210,7 @@ impl Run<'_> {
         let [manifest, verifier_file, transcript_file] =
             self.ceremony
                 .publish(&founded, &transcript, &verifier.to_file())?;
+
         let commit = Commit {
             hsm: self.recover.hsm,
             state_dir: self.recover.state_dir,
@@ -220,6 +230,7 @@ impl Run<'_> {
         commit.perform(&mut self.ceremony.leftovers, make_state)?;
         self.ceremony
             .done(steps::commit(plan, self.recover.state_dir.display()));
+
         Ok(Recovered {
             authority_id: founded.chain.authority_id(),
             manifest_hash: hash,
@@ -254,6 +265,7 @@ impl Run<'_> {
         let domain = chain.current().domain.as_ref();
         let domain = domain.ok_or_else(no_domain_set)?;
         let mut collector = Collector::of_kind(chain, SetKind::Domain).ok_or_else(no_domain_set)?;
+
         let asked = found::Authorisation {
             offer: &draft.offer()?.following(self.recover.plan),
             backup: self.recover.backup,
@@ -271,6 +283,7 @@ impl Run<'_> {
             let remedy = "call more domain holders; each brings their own share and key";
             return Err(refused(message).remedy_is(remedy));
         }
+
         let secret = collector
             .combine()
             .map_err(|error| refused("cannot combine the domain shares").because(error))?;
@@ -280,6 +293,7 @@ impl Run<'_> {
                 "the key reconstructed from the domain shares does not match the backup's manifest",
             ));
         }
+
         let holders: Vec<_> = collector.accepted().cloned().collect();
         self.ceremony.done(steps::domain_key(names(&holders)));
         Ok((key, holders))
@@ -313,8 +327,9 @@ impl Run<'_> {
                 "use a later backup, or find out why the customer pins a key that this D-TA did not have",
             ));
         }
-        // Commitments are public, so anybody can forge the row of a retired key. One key whose secret was opened
-        // vouches for the whole file, because the file's MAC depends on that secret.
+
+        // Commitments are public, so anybody can forge the row of a retired key. One key whose secret was decrypted
+        // authenticates the whole file, because the file's MAC depends on that secret.
         if !pins.is_empty() && !pins.iter().any(|pin| has(pin, true)) {
             let message = "every key that the customers have pinned is retired in the backup, so it has none of their \
                            secrets";
@@ -323,6 +338,7 @@ impl Run<'_> {
                  was made after the keys were retired",
             ));
         }
+
         let pinned = match pins.len() {
             0 => "no pins of customers".to_owned(),
             1 => "1 pin of a customer, which it has".to_owned(),
@@ -347,6 +363,7 @@ impl Run<'_> {
             name: holder.name.clone(),
         };
         let confirmations = founded.confirmations.iter();
+
         RecoveryRecord {
             backup: Hex(backup.sha256()),
             generation: backup.generation(),
@@ -393,6 +410,7 @@ fn refuse_living_token(hsm: &HsmClient, chain: &ManifestChain, serial: &str) -> 
         Err(HsmError::KeyMissing { .. }) => return Ok(false),
         found => found?,
     };
+
     let compared = AnchorObject::decode(&bytes).and_then(|anchor| anchor.compare(chain));
     let epoch = match compared {
         Ok(_) => return Ok(false),
@@ -403,6 +421,7 @@ fn refuse_living_token(hsm: &HsmClient, chain: &ManifestChain, serial: &str) -> 
             return Err(refused(message).because(error).remedy_is(remedy));
         }
     };
+
     if epoch == chain.current().unlock.epoch() || was_added(hsm, authority, serial)? {
         let message = format!(
             "token {serial} belongs to this D-TA: it records a manifest of epoch {epoch} that is not in the backup"
@@ -430,7 +449,7 @@ fn was_added(hsm: &HsmClient, authority: AuthorityId, serial: &str) -> Result<bo
     Ok(false)
 }
 
-/// Makes the dry pass and the keys on the token, deals the new unlock set, and drafts the manifest that names them.
+/// Runs the dry pass, creates the keys on the token, deals the new unlock set, and drafts the manifest that names them.
 fn draft(ceremony: &mut Ceremony<'_>, backup: &Backup, info: &TokenInfo) -> Result<Drafted> {
     let Init { plan, hsm, .. } = ceremony.init;
     ceremony.dry_pass(info)?;
@@ -465,6 +484,7 @@ fn draft(ceremony: &mut Ceremony<'_>, backup: &Backup, info: &TokenInfo) -> Resu
     let wrap = wrap_k_hsm(hsm, &token.key, &context, &k_hsm)?;
     let k_hsm = reopen(hsm, &wrap, &context, draft.manifest()).with_exit(Exit::Hsm)?;
     ceremony.done(steps::k_hsm());
+
     Ok(Drafted {
         draft,
         token,
@@ -495,6 +515,7 @@ pub fn check_plan<'a>(plan: &Plan, current: &'a Manifest) -> Result<&'a SetDescr
              reviewed",
         ));
     }
+
     if plan.authority != current.authority {
         let message = format!(
             "the plan is for {}, but the backup is from {}",
@@ -502,20 +523,24 @@ pub fn check_plan<'a>(plan: &Plan, current: &'a Manifest) -> Result<&'a SetDescr
         );
         return Err(refused(message).remedy_is("use a plan and a backup of the same D-TA"));
     }
+
     if plan.domain.is_some() {
         let message = "the plan has a [domain] table, but a recovery keeps the domain set";
         return Err(refused(message).remedy_is(
             "remove [domain]; afterwards, renew the domain set with a reshare that has [domain] in its plan",
         ));
     }
+
     if let Some(both) = holder_who_approves(plan, current) {
         let message =
             format!("{both} is both an approver of this plan and a current holder in the backup");
         return Err(refused(message).remedy_is(HOLDER_APPROVES_REMEDY));
     }
+
     let domain = current.set(SetKind::Domain).ok_or_else(no_domain_set)?;
     plan.check_apart(SetKind::Unlock, (SetKind::Domain, domain))
         .map_err(ApartError::from)?;
+
     let serial = plan.token.serial.as_str();
     let mut keys = current.hsm_keys.iter();
     if keys.any(|key| key.hsm.as_str() == serial) {
@@ -535,7 +560,7 @@ pub fn no_domain_set() -> Error {
         )
 }
 
-/// "alice, bob"
+/// Joins the holders' names, as in "alice, bob".
 fn names(holders: &[Holder]) -> String {
     let names: Vec<_> = holders.iter().map(|holder| holder.name.as_str()).collect();
     names.join(", ")

@@ -64,6 +64,7 @@ impl Pins {
             .map_err(|e: toml::de::Error| BadPins::Toml(e.message().to_owned()))?;
         let dtas = table.get("dta").and_then(toml::Value::as_array);
         let dtas = dtas.ok_or_else(|| wrong("dta", "is missing; expected [[dta]] tables"))?;
+
         let mut found = false;
         for (dta, number) in dtas.iter().zip(1..) {
             let path = format!("dta[{number}]");
@@ -77,6 +78,7 @@ impl Pins {
             if id != authority {
                 continue;
             }
+
             let keys = dta.get("keys").and_then(toml::Value::as_table);
             let keys = keys.ok_or_else(|| wrong(format!("{path}.keys"), "is not a table"))?;
             for (version, key) in keys {
@@ -92,6 +94,7 @@ impl Pins {
                 }
             }
         }
+
         if found {
             Ok(())
         } else {

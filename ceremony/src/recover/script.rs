@@ -45,6 +45,7 @@ fn roles(plan: &Plan, domain: &SetDescription) -> Section {
         old.n(),
         new.n()
     );
+
     let mut around = whoever_comes("domain", domain);
     around.extend(people("holder", &plan.unlock));
     around.extend(approvers(plan.approval.as_ref()));
@@ -99,6 +100,7 @@ fn steps(plan: &Plan, domain: &SetDescription) -> Section {
         "command: dta restore FOLDER --new-hsm --plan plan.toml --pins FILE ... --checkpoint FILE{approvals} - the \
          lines below follow once the operator has agreed to the backup and to the plan"
     ))];
+
     let collected = sequence
         .iter()
         .position(|step| step.name == steps::DOMAIN_KEY);
@@ -112,6 +114,7 @@ fn steps(plan: &Plan, domain: &SetDescription) -> Section {
         )));
     }
     entries.extend(shown);
+
     Section {
         title: "The recovery: each line as the screen shows it",
         entries,
@@ -133,6 +136,7 @@ fn after(plan: &Plan) -> Section {
         to_do("if the old HSM turns up, its keys are destroyed"),
     ]);
     entries.extend(taken("", [(SetKind::Unlock, &plan.unlock)]));
+
     Section {
         title: "Afterwards",
         entries,

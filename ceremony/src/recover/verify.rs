@@ -30,17 +30,19 @@ pub struct RecoveryPapers<'a> {
 /// Verifies the documents of a recovery.
 ///
 /// # Errors
-/// [`Misfit`]: the first thing that does not fit.
+/// [`Misfit`]: the first mismatch.
 pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
     let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
     let record = match (&transcript.ceremony, &transcript.recovery) {
         (CeremonyKind::Recovery, Some(record)) => record,
         _ => return Err(Misfit::NotARecovery),
     };
+
     let (before, signed) = find(papers.chain, transcript)?;
     let manifest = &signed.manifest;
     let node = signed_by_node(papers.transcript, manifest)?;
     check_manifest(transcript, papers.chain, manifest)?;
+
     check_plan(transcript, plan, manifest)?;
     let planned = plan
         .succeeds
@@ -52,23 +54,27 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
         the,
         &planned,
     )?;
+
     check_roster(&manifest.unlock, &plan.unlock, &transcript.present)?;
     let set = (SetKind::Unlock, &manifest.unlock);
     if !confirmed(manifest.hash(), set, &record.confirmations) {
         return Err(Misfit::Confirmation(SetKind::Unlock));
     }
+
     let domain = check_authority(record, before, signed)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
     check_steps(
         &transcript.steps,
         &steps::recorded(&steps::recovery_sequence(plan)),
     )?;
+
     if let Some(verifier) = papers.verifier {
         let own = verifier_key(papers.chain.authority_id(), node);
         if own.to_file() != verifier.to_file() {
             return Err(Misfit::Verifier);
         }
     }
+
     let authorised: Vec<_> = record
         .authorised
         .iter()
@@ -99,6 +105,7 @@ pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
             transcript.tool
         ),
     ];
+
     if papers.verifier.is_some() {
         proven.push("authority.vkey matches the manifest's node key".to_owned());
     }
@@ -132,6 +139,7 @@ fn check_authority<'c>(
     let the = "the manifest";
     let hash = before.hash();
     same("recovery.predecessor", &record.predecessor, the, &hash)?;
+
     let domain = before.set(SetKind::Domain);
     let domain = match (domain, signed.manifest.authorised_by) {
         (Some(domain), Some(SetKind::Domain)) => domain,

@@ -89,20 +89,24 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
     let plan = PlanFile::read(&args.plan)?.plan(is_json())?;
     let in_force = args.in_force(&plan)?;
     let papers = copy_args::on_paper(&args.onto, Dealt::Planned(&plan))?;
+
     args.try_plugins(&plan, in_force.as_ref())?;
     let (keys, tried) = args.try_keys(&plan, in_force.is_some())?;
     let untried = plan
         .holders()
         .filter(|holder| holder.recipient.is_hardware() && !tried.contains(&holder.sign_key));
     let untried: Vec<_> = untried.map(|holder| holder.name.to_string()).collect();
+
     let place = std::env::temp_dir();
     say_removed(&throw_away::remove_forgotten(&place, REHEARSAL));
+
     // Signals are handled between steps, and the work so far is undone.
     let interrupt = Interrupt::listen().map_err(failed)?;
     if !is_json() {
         println!("REHEARSAL. Nothing below is kept, and no D-TA is created.");
         print_notices(&plan.notices());
     }
+
     let may_ask = !is_json() && args.passphrase_files.is_empty() && console::can_ask();
     let directory = ThrowAway::make(&place, REHEARSAL).map_err(failed)?;
     let rehearsed = match &in_force {
@@ -119,12 +123,14 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
         }
         .hold(),
     };
+
     let closed = directory.close();
     // Check this before the step's error: Ctrl-C signals every process on the terminal, so it may have killed a child
     // that the step was waiting for.
     interrupt.check()?;
     rehearsed?;
     closed.map_err(failed)?;
+
     if is_json() {
         let mut report =
             json!({ "plan": plan.hash.to_string(), "rehearsed": true, "hsm_tried": false });
@@ -133,6 +139,7 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
         }
         return print_json(&report);
     }
+
     println!(
         "\n\
          REHEARSAL passed: the plan can be carried out. Token, keys, shares and\n\
@@ -150,7 +157,7 @@ pub(crate) fn run_rehearse(args: RehearseArgs) -> Result {
 }
 
 impl RehearseArgs {
-    /// The current manifest, checked against the plan. `None` for a founding.
+    /// The current manifest, checked against the plan. `None` for an initial ceremony.
     fn in_force(&self, plan: &Plan) -> Result<Option<Manifest>> {
         match (plan.succeeds, &self.manifest) {
             (None, None) => Ok(None),
@@ -180,6 +187,7 @@ impl RehearseArgs {
     /// Tries the plugins that the ceremony needs on this machine, which throw-away keys would hide.
     fn try_plugins(&self, plan: &Plan, in_force: Option<&Manifest>) -> Result {
         plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
+
         let old = match self.succeeding() {
             Succeeding::Reshare => SetKind::Unlock,
             Succeeding::Recover => SetKind::Domain,
@@ -190,7 +198,7 @@ impl RehearseArgs {
         Ok(())
     }
 
-    /// Tries each key that was brought, and returns their signing keys. Also returns a script's keys, to rehearse with.
+    /// Tests each supplied key, and returns their signing keys. Also returns a script's keys, to rehearse with.
     ///
     /// A key whose passphrase was typed is closed again before the next one is opened, and signs nothing.
     fn try_keys(
@@ -205,7 +213,9 @@ impl RehearseArgs {
                 .find(|holder| holder.sign_key == own.sign_key);
             let recipient = planned.map_or(&own.recipient, |holder| &holder.recipient);
             try_key(key, recipient)?;
-            // A one-time key is sealed to the key file's recipient, so the reshare insists that the plan has the same.
+
+            // A one-time key is encrypted to the key file's recipient, so the reshare insists that the plan has the
+            // same.
             let is_reshare = succeeds && self.succeeding() == Succeeding::Reshare;
             if is_reshare
                 && recipient.plugin().is_some()
@@ -220,6 +230,7 @@ impl RehearseArgs {
             }
             Ok(own.sign_key)
         };
+
         if self.passphrase_files.is_empty() {
             look_at_keys(&self.holder_keys)?;
             let typed = |path: &PathBuf| try_own(&screens::open_key(path, None)?);
@@ -228,6 +239,7 @@ impl RehearseArgs {
                 self.holder_keys.iter().map(typed).collect::<Result<_>>()?,
             ));
         }
+
         let keys = open_keys(&self.holder_keys, &self.passphrase_files)?;
         let tried = keys.iter().map(try_own).collect::<Result<_>>()?;
         Ok((keys, tried))
@@ -254,6 +266,7 @@ impl RehearseArgs {
             in_force,
             practise,
         };
+
         match self.succeeding() {
             Succeeding::Reshare => succession.reshare(),
             Succeeding::Recover => succession.recover(),

@@ -1,4 +1,4 @@
-//! A rehearsal: runs a plan's founding on a throw-away token, then a drill on the result.
+//! A rehearsal: runs a plan's initial ceremony on a throw-away token, then a drill on the result.
 //!
 //! The caller supplies the token and a temporary directory. This module supplies throw-away keys for holders whose keys
 //! are not available. Holders who are present practise at the terminal ([`Practice`]). The transcript is marked as a
@@ -70,7 +70,7 @@ pub struct Screen {
     pub page: fn(&PageFiles),
 }
 
-/// The inputs for rehearsing a founding, before a token exists.
+/// The inputs for rehearsing the initial ceremony, before a token exists.
 struct Founding<'a> {
     directory: &'a Path,
     plan: &'a Plan,
@@ -90,6 +90,7 @@ impl Founding<'_> {
             interrupt,
             ..
         } = self;
+
         let token = Token::make(directory, "softhsm", &plan.token.label)?;
         let child = token.serve()?;
         interrupt.check()?;
@@ -98,6 +99,7 @@ impl Founding<'_> {
             Some(_) => Some(token.officer(&hsm)?),
             None => None,
         };
+
         rehearse(Rehearsal {
             plan,
             hsm: &hsm,
@@ -151,6 +153,7 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
         screen,
         ..
     } = rehearsal;
+
     let rehearsed = with_keys(plan, &mut rehearsal.keys)?;
     let total = steps::sequence(plan).len() + steps::drill(plan).len();
     let mut prompter = RehearsalPrompter {
@@ -163,6 +166,7 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
         total: u32::try_from(total).unwrap_or(u32::MAX),
         steps: Steps::default(),
     };
+
     let (state_dir, out_dir) = (directory.join("state"), directory.join("ceremony"));
     let order = Init {
         plan: &rehearsed,
@@ -176,6 +180,7 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
     };
     let report = found::run(order, &mut prompter).map_err(|failure| failure.error)?;
     prompter.steps = report.steps;
+
     let made = Made {
         hsm,
         officer,
@@ -202,6 +207,7 @@ fn with_keys(plan: &Plan, keys: &mut Vec<HolderSecrets>) -> Result<Plan> {
     let sets = [&mut rehearsed.unlock]
         .into_iter()
         .chain(further.into_iter().flatten());
+
     // Somebody with shares of two sets has one key, and so one turn.
     let mut replaced = BTreeMap::new();
     for holder in sets.flat_map(|set| &mut set.holders) {
@@ -229,6 +235,7 @@ fn drill(plan: &Plan, prompter: &mut RehearsalPrompter<'_>, made: &Made<'_>) -> 
     let chain = state.chain();
     let secret = open_set(plan, prompter, (chain, SetKind::Unlock, shares))?;
     prompter.drilled(steps::drill_shares(plan));
+
     let context = SealContext::of(chain);
     let wrap = state.wraps().first().ok_or_else(|| {
         failed("the new state directory has no wrapped copy of the HSM's half of the lock")
@@ -238,12 +245,14 @@ fn drill(plan: &Plan, prompter: &mut RehearsalPrompter<'_>, made: &Made<'_>) -> 
     let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context)?;
     state.unlock(&key).context(CANNOT_OPEN_STATE)?;
     prompter.drilled(steps::drill_open());
+
     for (set, _) in plan.further() {
         let secret = open_set(plan, prompter, (chain, set, shares))?;
         if let (SetKind::Domain, Some(domain)) = (set, state.domain()) {
             let key = found::domain_key(&secret, domain)?;
             state.check_domain_key(&key).context(CANNOT_OPEN_STATE)?;
         }
+
         if set == SetKind::Admin {
             let officer = FirstOfficer::needed(made.officer)?;
             let description = chain.current().set(set).ok_or_else(|| no_set(set))?;
@@ -269,12 +278,14 @@ fn open_set(
     };
     let set_id = collector.set().set_id();
     let threshold = planned.threshold;
+
     // Use the last M holders: a drill that always used the first M would never test the others.
     let seats: Vec<_> = threshold.indexes().zip(&planned.holders).collect();
     for (index, holder) in seats.into_iter().rev() {
         if collector.is_complete() {
             break;
         }
+
         let seat = Seat {
             set: kind,
             index,
@@ -286,6 +297,7 @@ fn open_set(
         };
         found::offer(&mut collector, opened.share().index(), opened.encoded())?;
     }
+
     found::combine(&collector)
 }
 
@@ -395,6 +407,7 @@ impl Prompter for RehearsalPrompter<'_> {
         if set.is_some_and(|set| set.has_hardware_key(&seat.holder.name)) {
             return Ok(Medium::File);
         }
+
         match &mut self.practice {
             _ if self.papers.contains(&seat.copy(copy)) => Ok(Medium::Paper),
             Some(practice) => practice.medium(seat, copy),
@@ -407,6 +420,7 @@ impl Prompter for RehearsalPrompter<'_> {
         if let Some(practice) = &mut self.practice {
             return practice.read_page(seat, printed);
         }
+
         (self.screen.page)(printed.files);
         paper::read(&printed.files.text).map_err(|source| PrompterError::Page {
             holder: seat.holder.name.to_string(),

@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const COURTESY: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The rehearsal's directory and its interrupt handler.
+/// Runs `dta` commands in the rehearsal's directory, and stops on a signal.
 pub(super) struct Stage<'a> {
     pub(super) directory: &'a Path,
     pub(super) interrupt: &'a Interrupt,
@@ -65,6 +65,7 @@ impl Stage<'_> {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
+
         self.interrupt.check()?;
         let said = String::from_utf8_lossy(&output.stderr);
         let message = format!("cannot prepare the rehearsal: {}", said.trim());
@@ -78,11 +79,13 @@ impl Stage<'_> {
             println!();
             again::print(words);
         }
+
         let mut command = self.command(token, words)?;
         command.args(more).env(REHEARSAL_VARIABLE, "1");
         if !self.shows {
             command.stdout(Stdio::null());
         }
+
         let status = self.wait(command.spawn().map_err(failed)?)?;
         self.interrupt.check()?;
         Ok(status.success())
@@ -93,10 +96,12 @@ impl Stage<'_> {
         self.interrupt.check()?;
         let hsm = token.serve()?;
         let path = |name: &str| self.directory.join(name);
+
         // Always the same name, since holders would be warned of a changed configuration.
         let hsm_socket = path("hsm.sock");
         let _ = std::fs::remove_file(&hsm_socket);
         symlink(hsm.socket(), &hsm_socket).map_err(failed)?;
+
         let anchor = path(&format!("{state}-anchor"));
         files::make_directories(&anchor)?;
         let config = format!(
@@ -107,6 +112,7 @@ impl Stage<'_> {
             path("proxy.sock"),
         );
         files::replace(&path("authority.toml"), config.as_bytes(), Privacy::Secret)?;
+
         let log = path("authority.log");
         let words = ["authority", "--config", "authority.toml"].map(String::from);
         let mut command = self.command(token, &words)?;
@@ -119,6 +125,7 @@ impl Stage<'_> {
             .process_group(0);
         let process = command.spawn().map_err(failed)?;
         let mut server = Server { process, _hsm: hsm };
+
         let deadline = Instant::now() + PATIENCE;
         while UnixStream::connect(self.socket().path()?).is_err() {
             let ended = server.process.try_wait().map_err(failed)?.is_some();
@@ -151,6 +158,7 @@ impl Stage<'_> {
             if let Some(status) = process.try_wait().map_err(failed)? {
                 return Ok(status);
             }
+
             if self.interrupt.check().is_err() {
                 let since: &mut Instant = given.get_or_insert_with(Instant::now);
                 if since.elapsed() > COURTESY {
@@ -174,13 +182,14 @@ impl Drop for Server {
                 Ok(Some(_)) | Err(_) => return,
             }
         }
+
         // Best effort: a process that is gone cannot be killed, and that is fine.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// A path inside the stage, as seen by a command that runs there.
+/// A path inside the rehearsal's directory, as seen by a command that runs there.
 pub(super) fn within(stage: &Path, path: &Path) -> String {
     let inside: PathBuf = path.strip_prefix(stage).unwrap_or(path).to_owned();
     inside.display().to_string()

@@ -1,8 +1,8 @@
 //! Stand-ins: to rehearse a ceremony on an existing D-TA, the tool needs a throw-away D-TA with the same setup.
 //!
 //! Everybody in the current manifest or the plan gets a throw-away key under their own name. This module writes a plan
-//! that founds the stand-in D-TA with these keys. It then points the rehearsed plan at that D-TA, and changes nothing
-//! else in it.
+//! that initialises the stand-in D-TA with these keys. It then points the rehearsed plan at that D-TA, and changes
+//! nothing else in it.
 
 use std::collections::HashSet;
 
@@ -31,6 +31,7 @@ impl StandIns {
         let planned = plan.sets().flat_map(|(_, set): (_, &SetPlan)| &set.holders);
         let planned = planned.map(|holder| (holder.sign_key, holder.name.clone()));
         let approvers = plan.approval.iter().flat_map(approvers);
+
         let mut known = HashSet::new();
         let people = rosters.chain(planned).chain(approvers);
         people
@@ -45,7 +46,7 @@ impl StandIns {
         self.0.iter().map(|(_, key)| key)
     }
 
-    /// The plan that founds a stand-in D-TA on `token`, with the same names and the same M of N as this manifest.
+    /// The plan that initialises a stand-in D-TA on `token`, with the same names and the same M of N as this manifest.
     ///
     /// # Errors
     /// [`TemplateError`], which a valid manifest never causes.
@@ -57,6 +58,7 @@ impl StandIns {
         let unlock = self.publics(&in_force.unlock);
         let domain = in_force.set(SetKind::Domain);
         let of_domain = domain.map(|set| self.publics(set)).unwrap_or_default();
+
         let text = template(TemplateInput {
             authority: &in_force.authority,
             m: in_force.unlock.threshold().m(),
@@ -70,6 +72,7 @@ impl StandIns {
             approvers: &[],
             token,
         })?;
+
         let some_hold_two = of_domain.iter().any(|holder| unlock.contains(holder));
         Ok(match some_hold_two {
             true => format!("some_hold_two = {SOME_HOLD_TWO:?}\n{text}"),
@@ -88,6 +91,7 @@ impl StandIns {
         const CHECKED: &str = "the plan was checked";
         let mut plan: Table = toml::from_str(text).expect(CHECKED);
         plan.insert("succeeds".to_owned(), Value::String(succeeds.to_string()));
+
         for (section, people) in [
             ("unlock", "holders"),
             ("domain", "holders"),
@@ -100,6 +104,7 @@ impl StandIns {
                     .expect(CHECKED);
             }
         }
+
         let hsm = plan.get_mut("hsm").and_then(Value::as_table_mut);
         let hsm = hsm.expect(CHECKED);
         hsm.remove("seal");
@@ -109,6 +114,7 @@ impl StandIns {
         ] {
             hsm.insert(key.to_owned(), Value::String(value.clone()));
         }
+
         plan.to_string()
     }
 

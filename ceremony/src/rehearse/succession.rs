@@ -56,11 +56,13 @@ impl Succession<'_> {
     pub(super) fn reshare(&self) -> Result {
         let twin = self.found()?;
         let authority = self.open(&twin)?;
+
         let more = self.prepare_the_day(&twin, &twin.token, SetKind::Unlock)?;
         let words = words(&["ceremony", "reshare", PLAN, "--out", "reshare"]);
         if !self.stage.show(&twin.token, &words, &more)? {
             return Err(stopped("the reshare"));
         }
+
         drop(authority);
         self.drill(&twin, (&twin.token, STATE, "reshare"))
     }
@@ -69,13 +71,15 @@ impl Succession<'_> {
     pub(super) fn recover(&self) -> Result {
         let twin = self.found()?;
         let authority = self.open(&twin)?;
+
         let prepare = |said: &[&str]| self.stage.prepare(&twin.token, &words(said));
-        // Add a customer, so that there is a key to recover and a pin that vouches for it.
+        // Add a customer, so that there is a key to recover and a pin to verify it against.
         prepare(&["request", "new-key", "--out", "acme.key"])?;
         let pins = prepare(&["customer", "add", "acme", "--key", "acme.pub"])?;
         self.write("acme.toml", pins.as_bytes())?;
         prepare(&["backup", "--out", "the.backup"])?;
         drop(authority);
+
         let label = &self.plan.token.label;
         let token = Token::make(self.stage.directory, "other-hsm", label)?;
         let more = self.prepare_the_day(&twin, &token, SetKind::Domain)?;
@@ -97,18 +101,21 @@ impl Succession<'_> {
         if !self.stage.show(&token, &words, &more)? {
             return Err(stopped("the recovery"));
         }
+
         self.drill(&twin, (&token, "recovered", "recovery"))
     }
 
-    /// Founds the stand-in D-TA. Each current holder gets a key file and a share next to it.
+    /// Initialises the stand-in D-TA. Each current holder gets a key file and a share next to it.
     fn found(&self) -> Result<Twin> {
         let people = self.write_keys()?;
         let label = self.in_force.hsm_keys.first();
         let label = label.map_or("rehearsal", |key| key.token_label.as_str());
         let token = Token::make(self.stage.directory, "hsm", label)?;
+
         let founding = people.stand_ins.founding(self.in_force, &chosen(&token)?);
         let founding = founding.map_err(failed)?;
         self.write("in-force.toml", founding.as_bytes())?;
+
         let config = within(self.stage.directory, &token.config());
         let mut words = words(&[
             "ceremony",
@@ -125,6 +132,7 @@ impl Succession<'_> {
         let holders = founding.sets().flat_map(|(_, set)| &set.holders);
         words.extend(people.keys_of(holders.map(|holder| holder.sign_key))?);
         self.stage.prepare(&token, &words)?;
+
         let papers = self.stage.directory.join("in-force");
         let manifest = read_manifest_in_force(&papers.join("manifest.json"))?;
         for (kind, set) in manifest.sets() {
@@ -134,6 +142,7 @@ impl Succession<'_> {
                 std::fs::rename(share, here).map_err(failed)?;
             }
         }
+
         Ok(Twin {
             token,
             manifest,
@@ -145,6 +154,7 @@ impl Succession<'_> {
         let stage = self.stage.directory;
         self.write(PASSPHRASE_FILE, PASSPHRASE.as_bytes())?;
         let passphrase = Passphrase::from_file(&stage.join(PASSPHRASE_FILE))?;
+
         let stand_ins = StandIns::of(self.plan, self.in_force)?;
         let mut files = BTreeMap::new();
         for key in stand_ins.keys() {
@@ -180,6 +190,7 @@ impl Succession<'_> {
         let text = stand_ins.turned(self.text, &twin.manifest.hash(), &chosen(token)?);
         self.write(PLAN, text.as_bytes())?;
         let plan = plan::check(&text).map_err(failed)?;
+
         let turn = Turn::Scripted(Echo::Nowhere);
         let approving = Approving::Plan(&plan);
         let mut words = Vec::new();
@@ -194,6 +205,7 @@ impl Succession<'_> {
             self.write(&file, &signed.to_bytes())?;
             words.extend(["--approval".to_owned(), file]);
         }
+
         self.begin_the_day(old);
         if !self.practise {
             words.extend(everybody(twin, &plan, old)?);
@@ -211,12 +223,14 @@ impl Succession<'_> {
             "a throw-away D-TA stands in for yours, with the same names and the same M of N, but different keys. The \
              real commands now run against it. The plan names those keys, so its hash differs too.",
         );
+
         let hsms = self.in_force.hsm_keys.len();
         if hsms > 1 && old == SetKind::Unlock {
             self.stage.say(&format!(
                 "your D-TA has {hsms} HSMs, and this one has one: the real ceremony has an extra step for each."
             ));
         }
+
         if self.practise {
             self.stage.say(&format!(
                 "you need none of your own files. When prompted, your key file is NAME.holder and your old share is \
@@ -234,6 +248,7 @@ impl Succession<'_> {
         }
         self.stage
             .say("drill, as after a restart: the new shares unlock the D-TA.");
+
         let socket = self.stage.socket();
         let chain = manifest_chain(&socket)?;
         let set = &chain.current().unlock;
@@ -248,15 +263,18 @@ impl Succession<'_> {
             if !self.practise {
                 more.extend(["--passphrase-file", PASSPHRASE_FILE].map(String::from));
             }
+
             if !self.stage.show(token, &words, &more)? {
                 self.stage
                     .say("another holder now steps in, as in the real ceremony.");
             }
+
             let status: StatusReport = socket.call(Op::Status {})?;
             if status.state == AuthorityState::Unlocked {
                 return Ok(());
             }
         }
+
         let message = "the drill failed: too few of the new shares were entered";
         let remedy = "rehearse again, until M holders can open it";
         Err(refused(message).remedy_is(remedy))
@@ -295,6 +313,7 @@ impl People {
 fn everybody(twin: &Twin, plan: &Plan, old: SetKind) -> Result<Vec<String>> {
     let set = twin.manifest.set(old);
     let set = set.ok_or_else(|| failed(format!("there is no {old} set")))?;
+
     let mut words = Vec::new();
     let mut keys: Vec<HolderKey> = Vec::new();
     for holder in first(set) {
@@ -306,6 +325,7 @@ fn everybody(twin: &Twin, plan: &Plan, old: SetKind) -> Result<Vec<String>> {
             keys.push(holder.sign_key);
         }
     }
+
     words.extend(twin.people.keys_of(keys)?);
     Ok(words)
 }
@@ -315,7 +335,7 @@ fn first(set: &SetDescription) -> &[Holder] {
     &set.roster()[..usize::from(set.threshold().m())]
 }
 
-/// A name for an old share in the stage that is easy to type.
+/// A file name for an old share that is easy to type.
 fn share_name(set: SetKind, holder: &Holder) -> String {
     match set {
         SetKind::Unlock => format!("{}.share", holder.name),

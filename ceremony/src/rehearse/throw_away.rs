@@ -25,6 +25,7 @@ impl ThrowAway {
                 .prefix(prefix)
                 .permissions(Permissions::from_mode(0o700))
                 .tempdir_in(place)?;
+
             // Until it is locked, the directory looks abandoned, and a run that starts now may remove it.
             let lock = match File::open(directory.path()) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,

@@ -61,6 +61,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result {
     let backup = read_backup(&args.backup)?;
     let child = spawn_hsm(&args.hsm_config)?;
     let hsm = child.client();
+
     let order = Restore {
         backup: &backup,
         hsm: &hsm,
@@ -75,6 +76,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result {
             false => LaterChanges::Keep,
         },
     };
+
     let mut done = Steps::default();
     let mut report = |step| {
         let step = done.note(step, screens::wall_clock());
@@ -85,6 +87,7 @@ pub(crate) fn run(args: RestoreArgs) -> Result {
             );
         }
     };
+
     let restored = restore::run(order, &mut report).map_err(|failure| {
         for line in failure.aftermath {
             eprintln!("{line}");
@@ -116,6 +119,7 @@ fn announce(args: &RestoreArgs, restored: &Restored) -> Result {
             })),
         }));
     }
+
     println!();
     if !restored.lost.is_empty() {
         println!("These changes were lost; make them again:");

@@ -129,17 +129,20 @@ impl Run<'_> {
         let at_backup = checkpoint_of(backup)?;
         let authority = &chain.current().authority;
         done(steps::backup(authority, backup.created(), backup.node()));
+
         refuse_used(state_dir)?;
         self.leftovers
             .make_directory(state_dir)
             .context("cannot create a directory")?;
         done(steps::directory(state_dir.display()));
+
         let (key, node) = self.check_token(chain)?;
         let undoes_hsm_change = self.check_anchor(chain, key)?;
         self.check_node_key(node)?;
         done(steps::token(&key.token_label, &key.hsm));
         self.check_wrap(key)?;
         done(steps::seal_key(&key.key_label));
+
         let own = Signer {
             node: &node.node,
             // All nodes share one log, whichever of them made the backup or ran since.
@@ -156,6 +159,7 @@ impl Run<'_> {
                 .put_data(&label, &AnchorObject::of(chain).encode())?;
             restored.undoes_hsm_change = true;
         }
+
         self.write_state()?;
         done(steps::done(state_dir.display(), restored.generation));
         Ok(restored)
@@ -170,6 +174,7 @@ impl Run<'_> {
         let key = keys
             .find(|key| key.hsm.as_str() == token.serial)
             .ok_or_else(|| self.not_listed(&token, chain))?;
+
         let node = node_on(chain.current(), &key.hsm).ok_or_else(|| {
             other_token(format!(
                 "the backup's manifest lists no node key for the token with serial {}",
@@ -203,6 +208,7 @@ impl Run<'_> {
         {
             return Ok(());
         }
+
         let message = format!(
             "the token's key {} is not the node key listed in the backup's manifest",
             node.node
@@ -240,6 +246,7 @@ impl Run<'_> {
         let wrap = wraps
             .find(|wrap| wrap.key == *key)
             .expect("a backup has a wrap for each HSM key of its manifest");
+
         let chain = backup.chain();
         let check = &chain.current().check_value;
         open_k_hsm(hsm, wrap, &SealContext::of(chain), check)
@@ -267,6 +274,7 @@ impl Run<'_> {
             Some(anchor) => anchored_checkpoint(anchor, &own.verifier).map_err(not_placed)?,
             None => None,
         };
+
         match self.restore.log {
             LogFate::Survives(from) => self.take_over(from, &directory, own, at_backup, anchored),
             LogFate::Lost => self.begin_anew(&directory, own, at_backup, anchored),
@@ -286,6 +294,7 @@ impl Run<'_> {
         let copied = copy_log(from, to);
         self.leftovers.log(to, &copied);
         copied.map_err(not_placed)?;
+
         let mut known = vec![(PathBuf::from("the backup's checkpoint"), at_backup)];
         let empty_anchor = self.restore.anchor_dir.filter(|_| anchored.is_none());
         if let Some(anchored) = anchored {
@@ -298,6 +307,8 @@ impl Run<'_> {
         let since = options.known[0].1.head().size;
         let report = auditor::verify(to, &own.verifier, options).context(NOT_VERIFIED)?;
         expect_entries_since(since, report.begin)?;
+
+        // The log must also contain the checkpoint that is stored on the token, if there is one.
         let (log, recovered) =
             Log::open(to, &own.verifier, Options::default()).map_err(not_placed)?;
         let label = checkpoint_label(&self.restore.backup.chain().authority_id());
@@ -306,6 +317,7 @@ impl Run<'_> {
             kept => check_kept(&log, self.restore.backup.chain(), &kept?).map_err(not_placed)?,
         }
         log.name_unsigned().map_err(not_written)?;
+
         let generation = self.restore.backup.generation();
         let in_log = recovered.registry.latest.unwrap_or(0);
         if in_log < generation {
@@ -315,6 +327,7 @@ impl Run<'_> {
             );
             return Err(refused(message).remedy_is(FIND_LOG));
         }
+
         let lost = changes_after(to, generation, since)?;
         // After an earlier restore, one number can stand for two registries.
         let root = Hex(self.restore.backup.root());
@@ -351,6 +364,7 @@ impl Run<'_> {
             note: None,
         };
         self.say(own, &log, before)?;
+
         let restored = Restored {
             generation,
             lost,
@@ -371,15 +385,18 @@ impl Run<'_> {
         let last = anchored
             .filter(|anchored| anchored.head().size >= at_backup.head().size)
             .unwrap_or(at_backup);
+
         let sign = |bytes: &[u8]| self.sign(own, bytes);
         let log = Log::create(directory, &own.verifier, Options::default(), sign);
         self.leftovers.log(directory, &log);
         let log = log.map_err(not_placed)?;
+
         let before = Before {
             note: Some(last.note().to_owned()),
             ..Before::default()
         };
         self.say(own, &log, before)?;
+
         let head = last.head();
         let restored = Restored {
             generation: self.restore.backup.generation(),
@@ -407,6 +424,7 @@ impl Run<'_> {
             before: before.note,
         })
         .map_err(not_written)?;
+
         log.checkpoint(|bytes| self.sign(own, bytes))
             .map_err(not_signed)?;
         Ok(())
@@ -482,6 +500,7 @@ fn outdated(backup: Epoch, token: Epoch) -> Error {
              `--accept-older`, which undoes that change",
         );
     }
+
     let message = format!(
         "the backup is from epoch {backup}, but the token is at epoch {token}: the backup was made before a reshare, \
          and its seal key has been destroyed"
@@ -551,6 +570,7 @@ pub fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<Stri
             "shard-opened",
         ]
         .contains(&entry.event);
+
         match entry.generation() {
             Some(found) if change && (renumbered || found > generation) => {
                 let fields = entry.fields();

@@ -44,6 +44,7 @@ fn materials(in_backup: &Manifest) -> Section {
         .iter()
         .map(|key| format!("token {}, serial {}", key.token_label, key.hsm))
         .collect();
+
     let own = vec![
         to_do("the authority's machine with a new disk and dta; the HSM's PIN, and the TLS key"),
         to_do(format!(

@@ -19,6 +19,7 @@ pub(crate) fn sequence(in_backup: &Manifest) -> [Step; COUNT] {
         [only] => only.node.as_str(),
         _ => BLANK,
     };
+
     [
         backup(&in_backup.authority, BLANK, node),
         directory(BLANK),

@@ -64,10 +64,12 @@ impl Script {
             title.join("\n"),
             "=".repeat(widest.unwrap_or(0))
         );
+
         text.push_str(&format!("{}\n  {}\n", self.hash_of, self.hash));
         for line in &self.hash_words {
             writeln!(text, "  {line}").expect(INTO_A_STRING);
         }
+
         for (number, section) in (1..).zip(&self.sections) {
             let title = format!("{number}. {}", section.title);
             let feed = if number == 1 { "" } else { "\u{c}" };
@@ -89,6 +91,7 @@ impl Script {
             self.hash,
             self.hash_words.join("<br>")
         );
+
         for (number, section) in (1..).zip(&self.sections) {
             write!(
                 body,
@@ -101,6 +104,7 @@ impl Script {
             }
             body.push_str("</table>\n</section>\n");
         }
+
         format!(
             "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n<title>{}</title>\n<style>\n{STYLE}</style>\n</head>\n\
              <body>\n{body}</body>\n</html>\n",
@@ -137,6 +141,7 @@ impl Entry {
             out.push('\n');
             out
         };
+
         match self {
             Self::Say(text) => wrapped(text, COLUMNS).join("\n") + "\n\n",
             Self::Tick { head, text } => boxed(head, "", text),
@@ -153,6 +158,7 @@ impl Entry {
                 escape_lines(text)
             )
         };
+
         match self {
             Self::Say(text) => format!("<tr><td colspan=\"3\">{}</td></tr>\n", escape_lines(text)),
             Self::Tick { head, text } => boxed(head, "do", text),
@@ -174,6 +180,7 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
             let last = lines.last_mut().expect("there is a first line");
             let used = last.chars().count();
             let gap = usize::from(used > 0);
+
             if used + gap + rest.len() <= width {
                 last.push_str(&" ".repeat(gap));
                 last.extend(rest);

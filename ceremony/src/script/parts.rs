@@ -64,7 +64,7 @@ pub(crate) fn approval_flags(approval: Option<&ApprovalPlan>) -> &'static str {
     }
 }
 
-/// The Roles section: the introduction, the crew and the other participants.
+/// The Roles section: the introduction, the operator and witnesses, and the other participants.
 pub(crate) fn roles(told: String, people: impl IntoIterator<Item = Entry>) -> Section {
     let told =
         format!("{told} Everybody signs below, and initials each step that they have witnessed.");
@@ -72,6 +72,7 @@ pub(crate) fn roles(told: String, people: impl IntoIterator<Item = Entry>) -> Se
     entries.extend(crew());
     entries.extend(people);
     entries.extend([Entry::Line("place"), Entry::Line("date and time")]);
+
     Section {
         title: "Roles",
         entries,
@@ -100,13 +101,14 @@ pub(crate) fn before(approval: Option<&ApprovalPlan>, notices: Vec<String>) -> V
         ),
         to_do(COMPARE_WORDS),
     ];
+
     entries.extend(approved(approval));
     let notices = notices.into_iter();
     entries.extend(notices.map(|notice| Entry::Say(format!("Note: {notice}"))));
     entries
 }
 
-/// A signing key alone does not show to whom a share is sealed.
+/// The check of everybody's fingerprint. A signing key alone does not show to whom a share is encrypted.
 pub(crate) const COMPARE_WORDS: &str = "each person whom dta ceremony check lists has read out their own six words; they match those under that name";
 
 /// The check that the approvers have signed, if the plan names any.
@@ -187,6 +189,7 @@ pub(crate) fn taken<'a>(
             SetKind::Admin => "",
             SetKind::Unlock | SetKind::Domain => " only after that copy has passed a drill",
         };
+
         for (number, holder) in (1u8..).zip(&set.holders) {
             let name = &holder.name;
             entries.push(to_do(format!(
@@ -212,6 +215,7 @@ pub(crate) fn exceptions(own: impl IntoIterator<Item = (&'static str, String)>) 
         "Somebody leaves the room",
         "Pause after the current step. Write down who left and when. Continue when everybody is back.".to_owned(),
     );
+
     let mut sheets = vec![differs];
     sheets.extend(own);
     sheets.push(leaves);

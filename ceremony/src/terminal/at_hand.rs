@@ -189,6 +189,7 @@ impl<C: Fn() -> Timestamp> Prompter for KeysAtHand<C> {
         if let Some((keyboard, _)) = &mut self.keyboard {
             return keyboard.bring(&format!("The {} set", asked.kind), asked);
         }
+
         // One ceremony may ask for several admin sets, so shares of another one wait for their turn.
         let is_due = |brought: &Brought| {
             asked.kind != SetKind::Admin || brought.share.share().set_id == asked.set.set_id()

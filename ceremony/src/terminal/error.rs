@@ -180,7 +180,7 @@ impl AskError {
         matches!(self, Self::Prompter(error) if error.leaves_nobody_to_ask())
     }
 
-    /// Whether the share or page is sealed to another holder's key.
+    /// Whether the share or page is encrypted to another holder's key.
     pub(crate) fn is_for_another_key(&self) -> bool {
         matches!(
             self,

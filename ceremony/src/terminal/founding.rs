@@ -1,4 +1,5 @@
-//! A founding, a recovery or a drill at the terminal: holders take turns to name a key file and enter its passphrase.
+//! The prompter for an initial ceremony, a recovery or a drill at the terminal: holders take turns to name a key file
+//! and enter its passphrase.
 //!
 //! Each question is repeated until it is answered. The screen is cleared between holders. Throughout the ceremony, only
 //! non-secret answers are echoed.

@@ -35,6 +35,7 @@ impl Interrupt {
         }
         // A dropped line may send more than one hang-up.
         flag::register(SIGHUP, Arc::clone(&given))?;
+
         Ok(Self {
             given,
             _held: Some(Held::begin()),

@@ -19,7 +19,7 @@ use crate::keys::HolderSecrets;
 use crate::keys::paper::place_of;
 use crate::keys::sharefile::OpenedShare;
 
-/// Whether somebody is at the keyboard.
+/// The keyboard that the holders share. It tracks whether somebody is at it, and which key files were used.
 #[derive(Debug, Default)]
 pub(crate) struct Keyboard {
     is_taken: bool,
@@ -77,12 +77,14 @@ impl Keyboard {
         self.free()?;
         screens::print_turn(seat);
         screens::offer_later();
+
         let name = seat.holder.name.as_str();
         let file = self
             .key_to_offer(Some(name))
             .unwrap_or_else(|| format!("{name}.holder"));
         let prompt = format!("Key file [{file}]: ");
         let opened = screens::ask_for_key(&prompt, Some(&file), |key| seat.check(key))?;
+
         let (path, key) = opened.ok_or(PrompterError::Later)?;
         self.opened.push((path, key.name().clone()));
         Ok(key)
@@ -107,10 +109,12 @@ impl Keyboard {
                     absent.push(*index);
                 }
             }
+
             let have = seats.len() - absent.len();
             if have >= need.into() {
                 return Ok(absent);
             }
+
             let too_few = format!(
                 "only {} here; {need} are needed",
                 agreeing(
@@ -143,6 +147,7 @@ impl Keyboard {
                 return Ok(Some(brought));
             }
         }
+
         loop {
             let prompt = "Share file, or paper (Enter: no more holders): ";
             let share = console::ask_path(prompt, Needed::SHARE)?;
@@ -172,6 +177,7 @@ impl Keyboard {
         let prompt = format!("Key file{}: ", offered.unwrap_or_default());
         let typed = console::ask_path(&prompt, Needed::KEY_FILE)?;
         let path = PathBuf::from(default.filter(|_| typed.is_empty()).unwrap_or(typed));
+
         let Some(key) = screens::open_named_key(&path)? else {
             return Ok(None);
         };
@@ -188,10 +194,12 @@ impl Keyboard {
             opened.map(|(_, name)| name.as_str())
         };
         let files = || self.named.keys.iter();
+
         let own = holder.and_then(|name| {
             let before = files().find(|file| holder_of(file) == Some(name));
             before.or(self.named.key_of(name))
         });
+
         // A file called NAME.holder is probably the key of NAME, so those files come last.
         let next = files()
             .filter(|file| holder_of(file).is_none())

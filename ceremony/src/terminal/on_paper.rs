@@ -77,6 +77,7 @@ pub fn wait_for_scan(scan: &Path) -> Result<(), PrompterError> {
                 minutes: SCAN_TIME.as_secs() / 60,
             });
         }
+
         console::heed_interrupt()?;
         thread::sleep(Duration::from_millis(100));
     }
@@ -97,6 +98,7 @@ pub(super) fn read_back(page: &Page, may_step_back: bool) -> Result<Page, Prompt
             screens::LATER if may_step_back => return Err(PrompterError::Later),
             scan => paper::read(scan.as_ref()).map_err(AskError::from),
         };
+
         match screens::forgive(read)? {
             Some(back) if back == *page => return Ok(back),
             Some(_) => complain(&PaperError::OtherPage, PaperError::OtherPage.remedy()),

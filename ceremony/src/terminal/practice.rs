@@ -44,6 +44,7 @@ impl Practice {
         self.terminal.keyboard.take();
         say_that_it_is_a_rehearsal();
         screens::print_turn(seat);
+
         let name = &seat.holder.name;
         let file = format!("{name}.holder");
         screens::offer_later();
@@ -105,6 +106,7 @@ impl Practice {
         self.terminal.keyboard.free()?;
         self.terminal.keyboard.take();
         say_that_it_is_a_rehearsal();
+
         console::say("");
         let name = &seat.holder.name;
         let text = format!(
@@ -112,11 +114,13 @@ impl Practice {
             seat.index, seat.set
         );
         print_wrapped("", &text);
+
         let unsealed = loop {
             if let Some(unsealed) = screens::forgive(take_once(name, key, file))? {
                 break unsealed;
             }
         };
+
         let opened = screens::forgive(prompts::open_share(unsealed, None))?;
         if opened.is_none() {
             note("in the real ceremony, too, another holder would take over.");

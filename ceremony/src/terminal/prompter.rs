@@ -119,6 +119,7 @@ pub fn collect<M: Matter>(
         let Some(Brought { key, share }) = prompter.bring(asked)? else {
             break;
         };
+
         if let Some(refusal) = Judgement::against(collector, &key, &share) {
             prompter.judged(&refusal, key.name());
         } else if let Some(agreed) = forgive_no(&key, prompter.turn().take(&key, matter))? {
@@ -152,7 +153,7 @@ impl Seat<'_> {
         })
     }
 
-    /// Names one copy of this seat's share.
+    /// Names one copy of this slot's share.
     #[must_use]
     pub fn copy(&self, number: u8) -> CopyName {
         CopyName {

@@ -33,16 +33,19 @@ pub fn open_share(unsealed: Unsealed, pin_file: Option<&Path>) -> Result<OpenedS
         Unsealed::Plain(opened) => return Ok(opened),
         Unsealed::UnderPin(closed) => closed,
     };
+
     if let Some(file) = pin_file {
         let pin = SharePin::from_file(file).map_err(AskError::Pin)?;
         return Ok(closed.open(&pin)?);
     }
+
     if !console::can_ask() {
         Needed::PIN.check().map_err(|error| match error {
             ConsoleError::NoTerminal(_) => closed.pin_needed().into(),
             forbidden => AskError::from(forbidden),
         })?;
     }
+
     let _quiet = Quiet::begin();
     loop {
         let pin = SharePin::entered(console::ask_secret_as_typed(
@@ -69,6 +72,7 @@ pub fn choose_pin(copy: u8, holder: &str) -> Result<Option<SharePin>, PrompterEr
         if first.is_empty() {
             return Ok(None);
         }
+
         let chosen = SharePin::chosen(first, holder).map_err(AskError::Pin);
         let agreed = chosen.and_then(|pin| {
             let again = console::ask_secret("Type it again: ", Needed::NEW_PIN)?;
@@ -140,6 +144,7 @@ pub fn try_keys<'k>(
 ) -> Result<(usize, Unsealed), AskError> {
     let mut keys: Vec<_> = keys.into_iter().enumerate().collect();
     keys.sort_by_key(|(_, key)| key.public().recipient.is_hardware());
+
     let mut refusal = AskError::from(ConsoleError::NoTerminal(Needed::KEY_FILE));
     let mut failure = None;
     for (at, key) in keys {
@@ -154,6 +159,7 @@ pub fn try_keys<'k>(
             Err(error) => return Err(error),
         }
     }
+
     Err(failure.unwrap_or(refusal))
 }
 
@@ -173,6 +179,7 @@ pub fn type_page() -> Result<Page, AskError> {
 fn type_lines() -> Result<Page, AskError> {
     Needed::PAGE.check()?;
     console::note("The first four letters of each word are enough.\n");
+
     let mut entry = Entry::default();
     while let Some(line) = entry.next_line() {
         let of = entry.of().map_or(String::new(), |of| format!(" of {of}"));
@@ -197,6 +204,7 @@ fn read_lines() -> Result<Page, AskError> {
         {
             return Err(PaperError::Missing { line }.into());
         }
+
         if !typed.trim().is_empty() {
             entry.enter(&typed)?;
         }

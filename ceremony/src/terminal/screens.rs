@@ -49,6 +49,7 @@ pub fn open_key(
         return HolderSecrets::open(path, &passphrase)
             .map_err(|source| PrompterError::Key { holder, source });
     }
+
     let _quiet = Quiet::begin();
     loop {
         match try_key(path, "")? {
@@ -68,6 +69,7 @@ fn try_key(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, Prompter
     Needed::PASSPHRASE.check()?;
     // Check the path first, so that nobody types a passphrase for nothing.
     HolderSecrets::look_at(path).map_err(refused)?;
+
     let _quiet = Quiet::begin();
     loop {
         let typed = console::ask_secret_as_typed(
@@ -77,6 +79,7 @@ fn try_key(path: &Path, way_out: &str) -> Result<Option<HolderSecrets>, Prompter
         let Ok(passphrase) = Passphrase::entered(typed) else {
             return Ok(None);
         };
+
         match HolderSecrets::open(path, &passphrase) {
             Err(error @ HolderSecretsError::WrongPassphrase(_)) => complain(
                 &error,
@@ -107,6 +110,7 @@ pub fn ask_for_key(
             (word, _) if word.eq_ignore_ascii_case(LATER) => return Ok(None),
             ("", Some(path)) | (path, _) => PathBuf::from(path),
         };
+
         if let Some(key) = open_named_key(&path)?
             && forgive(check(&key))?.is_some()
         {
@@ -227,6 +231,7 @@ pub(crate) fn print_turn(seat: Seat<'_>) {
         SetKind::Admin => "Admin share",
         SetKind::Domain => "Domain share",
     };
+
     console::say("");
     print_wrapped(
         "",
@@ -247,7 +252,7 @@ pub fn read_out(hashes: [(&str, &[u8; 32]); 2]) {
     }
 }
 
-/// The lines of a matter, with their details, in rows of 80 columns.
+/// The lines that describe something to be signed, with their details, in rows of 80 columns.
 pub(crate) fn rows(lines: &[Line]) -> Vec<String> {
     let rows_of = |line: &Line| match line {
         Line::Text { label, text } | Line::Detail { label, text } => wrapped(label, text),

@@ -18,7 +18,7 @@ const DETAILS: &str = "To see the details that you need not compare, type d.";
 /// How a holder agrees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// The holder reads the matter at the terminal, and answers its question.
+    /// The holder reads at the terminal what is to be signed, and answers the question.
     AtTerminal,
     /// A script has passed the holder's passphrase in a file, and that counts as a "yes".
     Scripted(Echo),
@@ -42,7 +42,7 @@ impl Turn {
         }
     }
 
-    /// Shows the matter to the holder of `key`, and asks.
+    /// Shows the holder of `key` what is to be signed, and asks for consent.
     ///
     /// # Errors
     /// [`PrompterError::Declined`] after a "no". Also when the lines cannot be shown, or nobody answers.
@@ -84,7 +84,7 @@ fn show(lines: &[Line], screen: &mut dyn Write) -> Result<(), PrompterError> {
 }
 
 /// For a ceremony that goes on with the next holder after a "no": says that this key signed nothing, and returns
-/// `None`. `outcome` is that of a turn of this key's holder.
+/// `None`. `outcome` is the result of this holder's turn.
 pub(crate) fn forgive_no<T>(
     key: &HolderSecrets,
     outcome: Result<T, impl Into<Error>>,

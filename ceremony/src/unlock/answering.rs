@@ -18,17 +18,17 @@ use crate::keys::HolderSecrets;
 use crate::keys::sharefile::OpenedShare;
 use crate::terminal::{Echo, Turn, screens};
 
-/// A holder who answers a proposal, with their command-line arguments.
+/// The command-line arguments of a holder who answers a proposal.
 pub(crate) struct Answering<'a> {
     /// The plan that the holder has reviewed.
     pub(crate) plan: &'a Path,
     pub(crate) given: Given<'a>,
-    /// `--seen`
+    /// The holder's checkpoint file, if `--seen` names one.
     pub(crate) seen: Option<&'a Path>,
     pub(crate) copies: ForCopies<'a>,
     /// New holders who need not confirm.
     pub(crate) waived: &'a [String],
-    /// The names and words that a script passes with `--heard`.
+    /// The names and fingerprints that a script passes with `--heard`.
     pub(crate) heard: &'a [(String, String)],
     /// Where new shares are written.
     pub(crate) directory: &'a Path,
@@ -80,6 +80,7 @@ impl Outbox<'_> {
             }
             None => report["answer"] = json!(text),
         }
+
         match self.file {
             _ if self.json => print_json(&report)?,
             Some(path) => advice(&path.display())
@@ -100,7 +101,7 @@ pub(crate) struct ShareHolder<'a> {
 }
 
 impl ShareHolder<'_> {
-    /// Checks a request against what the holder knows, gives the holder a turn, and seals the share to the session.
+    /// Checks a request against what the holder knows, gives the holder a turn, and encrypts the share to the session.
     /// Also returns what was requested, for `--json`.
     pub(crate) fn seal_for(
         &self,
@@ -121,12 +122,14 @@ impl ShareHolder<'_> {
             Some(verdict) => refused(verdict, &error).with_remedy(error.remedy()),
             None => Error::from(error),
         })?;
+
         let agreed = self.turn.take(self.key, &answerable)?;
         self.seen.save(
             &answerable
                 .recognised()
                 .remember(signed_note(answerable.recognised())),
         )?;
+
         let asked = asked(answerable.recognised());
         Ok((agreed.give_share()?, asked))
     }
@@ -154,9 +157,11 @@ pub(crate) fn signed_note(recognised: &Recognised<'_>) -> Option<String> {
     let session = recognised.session();
     let chain = recognised.chain();
     let (shown, note) = (session.checkpoint?, session.note.as_deref()?);
+
     let mut nodes = chain.current().node_keys.iter();
     let node = nodes.find(|key| key.node == session.node)?;
     let key = verifier_of_all(chain, node);
+
     let head = audit::Checkpoint::open(note, &key).ok()?.head();
     let same = head.size == shown.size && head.root.0 == shown.root.0;
     same.then(|| note.to_owned())

@@ -30,6 +30,7 @@ pub(crate) fn open_or_join(socket: &SocketArgs) -> Result<SessionRequest> {
         }
         found => found,
     };
+
     read(socket, reply.map_err(problem_error)?)
 }
 
@@ -107,6 +108,7 @@ pub(crate) fn read_text(path: &Path) -> Result<Vec<u8>> {
     if path.as_os_str() != "-" {
         return Ok(files::read(path, LONGEST_ARMOUR as u64)?.to_vec());
     }
+
     let mut text = Vec::new();
     std::io::stdin()
         .lock()

@@ -68,7 +68,7 @@ pub struct UnlockArgs {
 
 /// A holder who gives a share to an unlock or a drill.
 pub(crate) struct Giver<'a> {
-    /// `--seen`
+    /// The holder's checkpoint file, if `--seen` names one.
     pub(crate) seen: Option<&'a Path>,
     pub(crate) key_file: &'a Path,
     pub(crate) passphrase_file: Option<&'a Path>,
@@ -90,6 +90,7 @@ pub fn run_unlock(args: UnlockArgs) -> Result {
         .as_deref()
         .map(asking::read_request)
         .transpose()?;
+
     // A later step says what is wrong with an authority that does not answer.
     if remote.is_none()
         && let Ok(Ok(status)) = args.socket.ask(Op::Status {})
@@ -176,6 +177,7 @@ impl Giver<'_> {
                 super::dialogue::sealed(socket)?;
             }
         }
+
         let key = screens::open_key(self.key_file, self.passphrase_file)?;
         let share = source.open(&key).map_err(unusable)?;
         Ok(Brought { key, share })
@@ -190,6 +192,7 @@ impl Giver<'_> {
             Asker::Text(request) => request.clone(),
             Asker::Socket(socket) => asking::open_or_join(socket)?,
         };
+
         // Standard output may carry the answer or JSON.
         let is_taken = matches!(self.asker, Asker::Text(_)) || self.outbox.json;
         let echo = if is_taken { Echo::Stderr } else { Echo::Stdout };
@@ -199,6 +202,7 @@ impl Giver<'_> {
             share,
             turn: Turn::of(self.passphrase_file.is_some(), echo),
         };
+
         let (envelope, asked) = holder.seal_for(&request, self.purpose, |verdict, why| {
             refused(self, verdict, why)
         })?;
@@ -211,6 +215,7 @@ fn unusable(args: &Giver<'_>, source: &ShareArgs, error: AskError) -> Error {
     let Some(verdict) = error.verdict() else {
         return Error::from(error);
     };
+
     let owner = match error {
         AskError::Share(ShareFileError::NotForThisHolder { .. }) => owner(args, source),
         _ => None,
@@ -271,6 +276,7 @@ fn report(
     } else {
         say_reply(reply);
     }
+
     let done = reply.status.state == AuthorityState::Unlocked;
     let wanted = if is_json() {
         args.wait.explicit()
@@ -280,6 +286,7 @@ fn report(
     if done || !wanted {
         return Ok(());
     }
+
     watch::watch(&args.socket, request)
 }
 
@@ -290,6 +297,7 @@ pub(super) fn say_reply(reply: &ShareReply) {
         reply.share.index, reply.share.holder, reply.verdict
     );
     print_wrapped("", &judged);
+
     let status = &reply.status;
     match status.state {
         AuthorityState::Unlocked => println!("unlocked"),

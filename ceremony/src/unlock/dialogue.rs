@@ -26,12 +26,14 @@ const MOST_OFFERED: usize = 16;
 pub(super) fn hold(args: &UnlockArgs) -> Result<(PathBuf, Brought)> {
     FILES.check()?;
     args.source.look_at()?;
+
     let (status, chain) = sealed(&args.socket)?;
     let dialogue = Dialogue {
         chain,
         status,
         files: search::files([]),
     };
+
     let _quiet = Quiet::begin();
     dialogue.introduce();
     let (path, key) = match &args.holder_key {
@@ -41,6 +43,7 @@ pub(super) fn hold(args: &UnlockArgs) -> Result<(PathBuf, Brought)> {
         ),
         None => dialogue.key()?,
     };
+
     let share = match args.source.is_named() {
         true => args.source.open(&key)?,
         false => dialogue.share(&key)?,
@@ -77,6 +80,7 @@ impl Dialogue {
                 manifest.unlock.threshold()
             ),
         );
+
         for holder in manifest.unlock.roster() {
             console::say(&format!(
                 "  {}{}",
@@ -123,6 +127,7 @@ impl Dialogue {
         };
         let mut offered: Vec<_> = self.files.ending_in("holder").collect();
         offered.sort_by_key(|file| !is_awaited(file));
+
         loop {
             let path = PathBuf::from(choose("Key file", &offered)?);
             if let Some(key) = screens::open_named_key(&path)?
@@ -146,6 +151,7 @@ impl Dialogue {
             .filter(|file| place(file).is_none_or(|place| place == own))
             .collect();
         offered.sort_by_key(|file| place(file).is_none());
+
         loop {
             let answer = choose("Share file, or paper", &offered)?;
             if let Some(share) = screens::forgive(prompts::open_answer(&answer, key))? {
@@ -164,10 +170,12 @@ pub(crate) fn choose(what: &str, offered: &[&Path]) -> Result<String, PrompterEr
         // Like the prompt, this goes to standard error. Standard output may carry an answer.
         console::note(&format!("  {number:>2}  {}\n", file.display()));
     }
+
     let prompt = match offered {
         [] => format!("{what} (none was found; type its path): "),
         _ => format!("{what} (a number or a path) [1]: "),
     };
+
     loop {
         let typed = console::ask_path(&prompt, FILES)?;
         let number = if typed.is_empty() {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::seen::SeenError;
 
-/// Room for 50,000 unlocks.
+/// The size limit of the file, in bytes: room for 50,000 unlocks.
 pub const LONGEST: u64 = 16 << 20;
 
 /// One line of the file.
@@ -30,7 +30,7 @@ pub fn is_one(bytes: &[u8]) -> bool {
     text_of(bytes).lines().any(is_a_line)
 }
 
-/// Bytes that are no text spoil only their own line.
+/// Decodes the file so that invalid bytes damage only their own line.
 fn text_of(bytes: &[u8]) -> String {
     let as_utf8 = String::from_utf8_lossy(bytes);
     // Each note has this dash. Without this check, one stray byte would have every line read as Windows-1252.
@@ -51,6 +51,7 @@ pub(super) fn extend<'a>(
         true => text_of(&files::read(&path, LONGEST)?),
         false => String::new(),
     };
+
     // A damaged line must not keep a holder from unlocking.
     let (known, length) = (Vec::from_iter(lines(&text).flatten()), text.len());
     for (authority, note) in logs {
@@ -71,6 +72,7 @@ pub(super) fn extend<'a>(
             );
         }
     }
+
     if text.len() > length {
         files::replace(&path, text.as_bytes(), Privacy::Secret)?;
     }

@@ -34,6 +34,7 @@ pub(crate) fn files<'a>(near: impl IntoIterator<Item = &'a Path>) -> Found {
     let places = near
         .chain(own)
         .chain(["/media", "/run/media", "/mnt"].map(PathBuf::from));
+
     let mut seen = HashSet::new();
     let files = places.flat_map(below).filter(|file| {
         file.canonicalize()
@@ -55,6 +56,7 @@ fn below(place: PathBuf) -> Vec<PathBuf> {
             .collect();
         left -= entries.len();
         entries.sort_by_key(std::fs::DirEntry::file_name);
+
         for entry in entries {
             let name = entry.file_name().to_string_lossy().into_owned();
             // A file name on removable media must not send control characters to the terminal.

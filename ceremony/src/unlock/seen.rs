@@ -1,4 +1,4 @@
-//! Where a holder's tool keeps its [`Seen`]: `NAME.holder.seen`, and the two files beside it.
+//! The holder's checkpoint file, which stores a [`Seen`]: `NAME.holder.seen`, and the two files beside it.
 
 use std::path::{Path, PathBuf};
 
@@ -84,6 +84,7 @@ impl SeenFile {
                 .filter(|path| self.is_named || path.exists()),
         );
         paths.sort_by_cached_key(|path| path.metadata().and_then(|facts| facts.modified()).ok());
+
         let mut seen = Seen::default();
         for path in paths {
             seen.merge(Self::read(path)?);
@@ -118,6 +119,7 @@ impl SeenFile {
             }
             Self::write(path, seen)
         };
+
         match &self.elsewhere {
             Some(named) if self.is_named => save(named),
             Some(usual) => save(&self.beside_key).or_else(|_| {

@@ -135,6 +135,7 @@ fn open(args: &OpenArgs) -> Result {
     let reply = socket.ask(asking::open(args.minutes))?;
     let reply: SessionReply = reply.map_err(problem_error)?;
     let request = asking::read(socket, reply)?;
+
     if is_json() {
         return print_json(&request.session);
     }
@@ -147,6 +148,7 @@ fn extend(args: &ExtendArgs) -> Result {
     let reply: SessionReply = args.socket.call(Op::SessionExtend {
         minutes: args.minutes,
     })?;
+
     if is_json() {
         return print_json(&reply.session);
     }
@@ -169,6 +171,7 @@ fn too_late(socket: &SocketArgs, holder: &Name) -> Option<Error> {
              must all answer again; next time, use `dta session extend` before the session ends",
         ),
     };
+
     Some(
         Error::new(
             Exit::Refused,
@@ -183,6 +186,7 @@ fn show(args: &ShowArgs) -> Result {
     let request = asking::join(socket)?;
     let report: StatusReport = socket.call(Op::Status {})?;
     let names = watch::roster(&request);
+
     if is_json() {
         print_json(&json!({
             "session": request.session,
@@ -192,9 +196,11 @@ fn show(args: &ShowArgs) -> Result {
     } else {
         describe(&request);
     }
+
     if args.wait.explicit() || (args.wait.wanted() && !is_json()) {
         return watch::watch(socket, &request);
     }
+
     if !is_json() {
         for name in &names {
             let there = report.accepted.iter().any(|share| share.holder == *name);
@@ -215,6 +221,7 @@ fn request(args: &RequestArgs) -> Result {
         print!("{text}");
         return Ok(());
     };
+
     files::create(path, text.as_bytes(), Privacy::Public)?;
     let expires = request.session.session.expires;
     if is_json() {

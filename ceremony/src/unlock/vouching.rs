@@ -12,7 +12,7 @@ use crate::cli::share_args::{Given, ShareArgs, open_keys};
 use crate::keys::HolderSecrets;
 use crate::keys::sharefile::{self, ShareFileError};
 
-/// Opens one holder's key, and returns it with the share that was given, or else one that is [`found`].
+/// Opens one holder's key, and returns it with the share that was given, or else with the result of [`found`].
 pub(crate) fn open_key(
     given: &Given<'_>,
     chain: &ManifestChain,
@@ -46,6 +46,7 @@ pub(crate) fn found(key: &HolderSecrets, chain: &ManifestChain) -> Result<Option
             Err(ShareFileError::NoPlugin(_) | ShareFileError::Plugin(_)) => break,
             Err(_) => continue,
         };
+
         if header.genesis != chain.authority_id() {
             continue;
         }

@@ -56,12 +56,14 @@ pub(crate) fn watch(socket: &SocketArgs, request: &SessionRequest) -> Result {
     let roster = roster(request);
     let mut progress = Progress::new(&id, &roster);
     say("Waiting for the other holders. Ctrl-C ends only this display.")?;
+
     loop {
         let report: StatusReport = socket.call(Op::Status {})?;
         let (lines, end) = progress.take(&report);
         for line in lines.iter().flat_map(|line| console::wrapped("", line)) {
             say(&line)?;
         }
+
         match end {
             Some(End::Unlocked) => return Ok(()),
             Some(End::Over) => {
@@ -118,6 +120,7 @@ impl<'a> Progress<'a> {
             (AuthorityState::Unlocking, Some(session)) if session.id == self.id => session,
             _ => return (Vec::new(), Some(End::Over)),
         };
+
         let mut lines = Vec::new();
         for share in &report.accepted {
             if !self.shown.contains(&share.index) {
@@ -128,6 +131,7 @@ impl<'a> Progress<'a> {
                 ));
             }
         }
+
         let due = |said: u64| session.left + REMINDER <= said;
         if !lines.is_empty() || self.said.is_none_or(due) {
             self.said = Some(session.left);
@@ -144,6 +148,7 @@ impl<'a> Progress<'a> {
             .filter(|name| !there(name))
             .cloned()
             .collect();
+
         let (have, m) = (report.accepted.len(), report.set.m);
         let time = format!("{}:{:02} left", left / 60, left % 60);
         if have >= usize::from(m) {

@@ -34,11 +34,13 @@ pub(crate) fn check_manifest(
     same("epoch", &transcript.epoch, the, &set.epoch())?;
     same("m", &transcript.m, the, &set.threshold().m())?;
     same("n", &transcript.n, the, &set.threshold().n())?;
+
     if let Some(suites) = &manifest.suites {
         let allowed: Vec<_> = suites.iter().map(Name::as_str).collect();
         let recorded = transcript.suites.join(", ");
         same("suites", &recorded, the, &allowed.join(", "))?;
     }
+
     check_machine(manifest)?;
     let token = &manifest.hsm_keys[0];
     let (serial, label) = (&transcript.token.serial, &transcript.token.label);
@@ -69,6 +71,7 @@ pub(crate) fn check_plan(
     same("authority", &transcript.authority, the, &plan.authority)?;
     same("m", &transcript.m, the, &plan.unlock.threshold.m())?;
     same("n", &transcript.n, the, &plan.unlock.threshold.n())?;
+
     same(
         "token.label",
         &transcript.token.label,
@@ -84,6 +87,7 @@ pub(crate) fn check_plan(
     for key in &manifest.hsm_keys {
         same("sealing method", &key.seal.way(), the, &plan.token.seal)?;
     }
+
     let planned: Vec<_> = plan.suites.iter().map(ToString::to_string).collect();
     same(
         "suites",
@@ -156,6 +160,7 @@ pub(crate) fn check_roster(
             });
         }
     }
+
     let listed = |people: Vec<String>| people.join(", ");
     let came = present
         .iter()
@@ -205,6 +210,7 @@ pub(crate) fn signed_by_node<'c, T: Account>(
     let node = nodes
         .find(|node| node.node == *name)
         .ok_or_else(|| Misfit::Node(name.to_string()))?;
+
     if signed.is_signed_by(node) {
         Ok(node)
     } else {
@@ -241,6 +247,7 @@ pub(crate) fn check_approvals(
         |(at, signed): (usize, &SignedApproval)| (format!("approval {}", at + 1), signed.clone());
     let given = approvals.iter().enumerate().map(named).collect();
     let approved = Approved::check(plan, given)?;
+
     Ok(match plan.approval() {
         None => "the plan names no approvers".to_owned(),
         Some(approval) => format!(

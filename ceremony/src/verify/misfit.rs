@@ -5,7 +5,7 @@ use operator_protocol::approval::NotApproved;
 use operator_protocol::change::ExamineError;
 use quorum::{ChainError, SetKind};
 
-/// The first mismatch.
+/// The first mismatch between a transcript and the other documents of its ceremony.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Misfit {

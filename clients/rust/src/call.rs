@@ -48,7 +48,8 @@ pub struct Issued<T> {
     pub suite: Suite,
     /// The sum of the keys' pinned commitments, or the group's commitment. The share matches it.
     pub commitment: Commitment,
-    /// The master keys involved, in the order of `customer.toml`. In a group these are all parts, whoever answered.
+    /// The master keys involved, in the order of `customer.toml`. In a group these are the threshold shares of all
+    /// members, whether or not they answered.
     pub keys: Vec<KeyOf>,
 }
 
@@ -86,6 +87,7 @@ impl Client {
             signer: key.as_ref(),
             notes: &notes,
         };
+
         let dtas = config.dtas.into_iter().map(|pins| Dta::new(pins, &manner));
         Ok(Client {
             dtas: dtas.collect::<Result<_, _>>()?,
@@ -105,9 +107,9 @@ impl Client {
         self.together.group()
     }
 
-    /// The members of a group whose last call failed, that are behind with one, or that did not issue when last asked
-    /// to, each with the reason. A call succeeds without them, so this is where they are named. Waits a moment for calls
-    /// that are still running.
+    /// The unhealthy members of a group, each with the reason: its last call failed, is overdue, or did not issue. A
+    /// call succeeds without such members, so only this method reports them. Waits briefly for calls that are still
+    /// running.
     pub async fn troubles(&self) -> Vec<(String, String)> {
         let named = self
             .dtas
@@ -116,8 +118,8 @@ impl Client {
         join_all(named).await.into_iter().flatten().collect()
     }
 
-    /// Signs one ticket per D-TA for a device, and returns each with the D-TA's name. Sends nothing, but waits for
-    /// the disk to note a ticket for a client share.
+    /// Signs one ticket per D-TA for a device, and returns each with the D-TA's name. Sends nothing, but waits until a
+    /// ticket for a client share is recorded on disk.
     ///
     /// # Errors
     /// [`ClientError::NoKey`] if there is no signing key. The key must have the role `ticket`.
@@ -137,7 +139,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`] names the first D-TA, in file order, that did not return a valid share. In a group it names one
-    /// of those without which there are no t parties; [`Self::troubles`] has them all.
+    /// of the members whose failure left fewer than t parties; [`Self::troubles`] lists them all.
     pub async fn client_share(
         &self,
         identity: &IdentityHex,
@@ -177,10 +179,11 @@ impl Client {
         Ok(keys.issued(share))
     }
 
-    /// Fetches each D-TA's client share for `identity`, sealed to `recipient`. Uses the last key pinned for that D-TA.
+    /// Fetches each D-TA's client share for `identity`, encrypted to `recipient`. Uses the last key pinned for that
+    /// D-TA.
     ///
-    /// Only the recipient can tell a good share from a wrong one. So in a group this waits for t parties and then a
-    /// moment for spares, and returns all that came.
+    /// Only the recipient can tell a good share from a wrong one. So in a group this waits for t parties, then briefly
+    /// for the others, and returns every share that arrived.
     ///
     /// # Errors
     /// As [`Client::client_share`].
@@ -197,7 +200,7 @@ impl Client {
             .await
     }
 
-    /// Like [`Self::sealed_client_shares`], for a device of which more is known.
+    /// Like [`Self::sealed_client_shares`], with options that depend on the device.
     ///
     /// # Errors
     /// As [`Client::client_share`].
@@ -214,6 +217,7 @@ impl Client {
             dta.sealed_client_share(&by, &identity, recipient, proof)
                 .await
         };
+
         let Some(group) = group else {
             let each = asked.iter().map(|one| async move {
                 let share = call(one.clone())
@@ -226,10 +230,12 @@ impl Client {
             });
             return try_join_all(each).await;
         };
+
         let mut race = Race::start(group, question, Errand::Issue, call);
         if is_patient {
             race.ask_everyone();
         }
+
         race.reach_threshold().await?;
         race.linger(if is_patient {
             asked[0].dta.timeout()
@@ -237,6 +243,7 @@ impl Client {
             GRACE
         })
         .await;
+
         Ok(race.answers().into_iter().map(|(_, share)| share).collect())
     }
 
@@ -349,6 +356,7 @@ impl Client {
         let Source::One(name) = source else {
             return Ok(&self.dtas);
         };
+
         let found = self.dtas.iter().find(|dta| dta.name() == name);
         found
             .map(std::slice::from_ref)
@@ -358,7 +366,7 @@ impl Client {
             })
     }
 
-    /// A question that the customer's key signs.
+    /// Plans a call that the customer's key signs.
     pub(crate) fn signed(
         &self,
         source: Source<'_>,
@@ -397,6 +405,7 @@ impl Client {
                 None => lacking = lacking.or(Some(dta.name().to_owned())),
             }
         }
+
         let question = Question {
             group,
             is_for_the_whole: source == Source::All,
@@ -440,6 +449,7 @@ impl Client {
             (None, Some((dta, part))) => return Err(failed(dta, DtaError::stray_part(part.key))),
             (None, None) => Keys::of_each(&answers)?,
         };
+
         let named = || keys.keys.iter().map(|key| (key.dta.as_str(), key.key));
         if answers.len() > 1 && !self.together.allows(named()) {
             let keys: Vec<_> = named().map(|(dta, key)| format!("{dta} {key}")).collect();
@@ -448,6 +458,7 @@ impl Client {
                 known: self.together.to_string(),
             });
         }
+
         Ok((
             answers
                 .into_iter()
@@ -465,10 +476,10 @@ impl fmt::Debug for Client {
     }
 }
 
-/// What is known of a device that opens and checks its own shares.
+/// Options for a device that decrypts and checks its own shares.
 #[derive(Clone, Copy, Debug)]
 pub struct ForDevice {
-    /// The newest version of the proof that it can check. An older D-TA sends version 1 anyway.
+    /// The newest version of the proof that the device can check. An older D-TA sends version 1 anyway.
     pub proof: ProofVersion,
     /// Gives every member of a group the time of one attempt, because the device found too few good shares before.
     pub is_patient: bool,
@@ -485,7 +496,7 @@ pub(crate) struct Asked {
 /// The D-TAs to ask. Without a group, all of them must answer.
 pub(crate) struct Question<'a> {
     pub(crate) group: Option<&'a Group>,
-    /// Whether the caller wants the customer's whole key at work, and not one D-TA's.
+    /// Whether the caller wants a result under the customer's whole key, and not under one D-TA's.
     is_for_the_whole: bool,
     pub(crate) asked: Vec<Asked>,
     /// The members to ask only if the others fail or take long.
@@ -497,7 +508,7 @@ impl Question<'_> {
         self.are_t_parties(self.asked.iter().map(|one| one.dta.name()))
     }
 
-    /// Never without a group.
+    /// Whether these members make up at least t parties. Always `false` without a group.
     pub(crate) fn are_t_parties<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> bool {
         self.group.is_some_and(|group| group.spare(names) >= 0)
     }
@@ -515,6 +526,7 @@ impl Question<'_> {
         if let Some(group) = self.group {
             return Race::start(group, self, errand, call).first().await;
         }
+
         let results = join_all(self.asked.iter().cloned().map(call)).await;
         let answers = self
             .asked
@@ -580,6 +592,7 @@ impl Keys {
                 second_suite: other.pin.suite,
             });
         }
+
         let commitments: Vec<_> = answers.iter().map(|(_, one)| one.pin.commitment).collect();
         let keys = answers.iter().map(|(dta, one)| KeyOf {
             dta: dta.name().to_owned(),
@@ -604,6 +617,7 @@ impl Keys {
         let numbers = answers
             .iter()
             .filter_map(|(dta, _)| group.number_of(dta.name()));
+
         Keys {
             suite: group.suite(),
             commitment: group.commitment(),
@@ -612,7 +626,7 @@ impl Keys {
         }
     }
 
-    /// The whole, from one value of each D-TA that answered.
+    /// Combines one value from each D-TA that answered: interpolates them in a group, and otherwise adds them.
     pub(crate) fn combine<T: Combine>(&self, values: Vec<T>) -> Result<T, ClientError> {
         Ok(match &self.numbers {
             Some(numbers) => T::interpolate(&Vec::from_iter(numbers.iter().copied().zip(values)))?,

@@ -15,7 +15,7 @@ use crate::error::{ClientError, DtaError};
 use crate::race::{self, Errand};
 use crate::survey::Wait;
 
-/// How far a member's reply may fall behind another's. Asking anew counts against the others' rate limits once more.
+/// How far a member's reply may fall behind another's. A repeated request counts against the others' rate limits again.
 const LONGEST_LAG: Duration = Duration::from_secs(2);
 
 /// The permits for a run of consecutive identities in the list.
@@ -58,7 +58,7 @@ pub struct PermitChunks<'a> {
 
 /// The D-TAs' replies to one batch, read in step.
 struct Replies {
-    /// Its `first_chunk` is the chunk that comes next.
+    /// The batch's request. Its `first_chunk` is the chunk that comes next.
     request: TimePermitRequest,
     streams: Vec<PermitStream>,
 }
@@ -78,11 +78,12 @@ impl<'a> PermitChunks<'a> {
                 .survey(&[Role::Permit], Wait::No)
                 .await
                 .answered()?;
-            // If too few give permits, the request gets their refusal.
+            // If too few members issue permits, keep the default: the request itself then reports their refusal.
             most = survey
                 .limits()
                 .map_or(most, |limits| limits.permits_at_once as usize);
         }
+
         let at_once = (most / each).clamp(1, MAX_IDENTITIES);
         let batches: Vec<_> = identities.chunks(at_once).collect();
         Ok(PermitChunks {
@@ -110,6 +111,7 @@ impl<'a> PermitChunks<'a> {
                 None => return Ok(None),
             },
         };
+
         let chunk = self.combined(&replies, chunks)?;
         replies.request.first_chunk += 1;
         self.reply = Some(replies);
@@ -132,6 +134,7 @@ impl<'a> PermitChunks<'a> {
                     from,
                 });
             }
+
             let permits = issued.share.permits;
             match &mut all {
                 Some(all) => all.share.extend(permits),
@@ -145,6 +148,7 @@ impl<'a> PermitChunks<'a> {
                 }
             }
         }
+
         all.ok_or(ClientError::Permits)
     }
 
@@ -179,6 +183,7 @@ impl<'a> PermitChunks<'a> {
                 Ok((stream, first))
             }
         };
+
         let answers = self.question.enough(Errand::Issue, call).await?;
         let (streams, chunks) = answers.into_iter().map(|(_, answer)| answer).unzip();
         Ok((Replies { request, streams }, chunks))
@@ -202,14 +207,17 @@ impl<'a> PermitChunks<'a> {
                 (Err(source), None) => return Err(failed(&stream.dta, source)),
             }
         }
+
         if chunks.len() == replies.streams.len() {
             return Ok((replies, chunks));
         }
+
         drop(replies.streams);
         self.ask(replies.request).await
     }
 
-    /// Once one member has sent its chunk, another gets only so long if the group can do without it.
+    /// Reads the next chunk of each stream. Once one member has sent its chunk, a member that the group can do without
+    /// gets only [`LONGEST_LAG`].
     async fn next_of_each(
         &self,
         streams: &mut [PermitStream],
@@ -226,6 +234,7 @@ impl<'a> PermitChunks<'a> {
             });
             question.are_t_parties(others)
         };
+
         let each = streams.iter_mut().map(|stream| {
             let is_spare = can_do_without(stream.dta.name());
             async move {
@@ -238,6 +247,7 @@ impl<'a> PermitChunks<'a> {
                     chunk = next_chunk(stream, question.group.is_some()) => chunk,
                     () = lagging, if is_spare => Err(DtaError::Timeout(LONGEST_LAG)),
                 };
+
                 if chunk.is_ok() {
                     one_has_sent.send_replace(true);
                 }
@@ -256,11 +266,13 @@ impl<'a> PermitChunks<'a> {
         let (of_dtas, keys) = self
             .client
             .collect(&self.question, dtas().zip(chunks).collect())?;
+
         let versions = keys.versions();
         // The request named no key, and a D-TA rotated its key between chunks. All permits must use the same keys.
         if *self.keys.get_or_insert_with(|| versions.clone()) != versions {
             return Err(ClientError::Permits);
         }
+
         let mut revoked: Vec<Revoked> = Vec::new();
         for (dta, chunk) in dtas().zip(&of_dtas) {
             for one in &chunk.revoked {
@@ -273,6 +285,7 @@ impl<'a> PermitChunks<'a> {
                 }
             }
         }
+
         let permits = combine_permits(&keys, streams, of_dtas, &revoked)?;
         Ok(keys.issued(Chunk {
             identities: request.identities_of(request.first_chunk).len(),
@@ -282,7 +295,8 @@ impl<'a> PermitChunks<'a> {
     }
 }
 
-/// A group can do without a member that sends a bad point, so there each must show before the sum is made.
+/// Reads a stream's next chunk. A group can do without a member that sends a bad point, so in a group each point is
+/// checked before the permits are combined.
 async fn next_chunk(
     stream: &mut PermitStream,
     is_group: bool,
@@ -315,12 +329,14 @@ fn combine_permits(
         permits.filter(|permit| !revoked.iter().any(|one| one.identity == permit.identity))
     };
     let mut columns: Vec<_> = of_dtas.into_iter().map(given).collect();
+
     let mut combined = Vec::new();
     loop {
         let row: Vec<_> = columns.iter_mut().filter_map(Iterator::next).collect();
         let Some(first) = row.first() else {
             return Ok(combined);
         };
+
         let (identity, day) = (first.identity, first.day);
         let together = row
             .iter()
@@ -328,6 +344,7 @@ fn combine_permits(
         if row.len() != columns.len() || !together {
             return Err(ClientError::Permits);
         }
+
         let permits: Vec<_> = row.into_iter().map(|permit| permit.permit).collect();
         let permit = keys.combine(permits.clone())?.check().map_err(|error| {
             let mut parts = streams.iter().zip(&permits);
@@ -335,6 +352,7 @@ fn combine_permits(
             let (stream, _) = found.expect("points of a group add up to one of it");
             failed(&stream.dta, error.into())
         })?;
+
         combined.push(Permit {
             identity,
             day,

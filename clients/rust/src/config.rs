@@ -23,7 +23,7 @@
 //! ```
 //!
 //! Paths are relative to `customer.toml`. The operators supply the pins out of band. No two D-TAs may have the same
-//! authority id or commitment, but for the machines of one party in a [`Group`](crate::Group).
+//! authority id or commitment, except that the machines of one party in a [`Group`](crate::Group) share a commitment.
 
 mod error;
 mod file;
@@ -69,17 +69,17 @@ pub struct Config {
 pub struct DtaPins {
     /// The name used in messages.
     pub name: String,
-    /// The address of its proxy.
+    /// The address of the D-TA's proxy.
     pub endpoint: Endpoint,
-    /// The root certificates trusted for its TLS certificate.
+    /// The root certificates trusted for the D-TA's TLS certificate.
     pub roots: Roots,
-    /// Its authority id.
+    /// The D-TA's authority id.
     pub authority: AuthorityIdHex,
     /// The customer's name at this D-TA, if configured.
     pub customer: Option<String>,
-    /// The node key that certifies its response key.
+    /// The node key that certifies the D-TA's response key.
     pub node_key: VerifyingKey,
-    /// Its other node keys. A D-TA with several HSMs has one node key on each.
+    /// The D-TA's other node keys. A D-TA with several HSMs has one node key on each.
     pub more_node_keys: Vec<VerifyingKey>,
     /// The customer's master keys at this D-TA.
     pub keys: BTreeMap<KeyVersion, KeyPin>,
@@ -90,12 +90,12 @@ pub struct DtaPins {
 pub struct KeyPin {
     /// How identities are hashed to the curve.
     pub suite: Suite,
-    /// Already validated as a point.
+    /// The key's commitment, already validated as a point.
     pub commitment: Commitment,
 }
 
 impl KeyPin {
-    /// Whether a D-TA describes this very key.
+    /// Whether the key that a D-TA describes matches this pin.
     pub fn is_of(&self, key: &MasterKeyInfo) -> bool {
         self.suite == key.suite && self.commitment.to_compressed() == *key.commitment.as_bytes()
     }
@@ -123,11 +123,13 @@ impl Config {
         let toml = |error: toml::de::Error| ConfigError::Toml(error.to_string().trim().to_owned());
         let table: toml::Table = text::parse(text, |text| toml::from_str(text)).map_err(toml)?;
         check_names(&table)?;
-        // From the text again, because only then does an error know its line.
+
+        // Parse the text again, and not the table, because only then does an error have a line number.
         let file: File = text::parse(text, |text| toml::from_str(text)).map_err(toml)?;
         if file.dta.is_empty() {
             return Err(ConfigError::NoDta);
         }
+
         for (key, value) in [
             ("timeout_seconds", file.timeout_seconds),
             ("attempts", file.attempts.into()),
@@ -137,6 +139,7 @@ impl Config {
                 return Err(ConfigError::value(key, "must be 1 or more"));
             }
         }
+
         let numbers: Vec<_> = file.dta.iter().map(|dta| dta.number).collect();
         let dtas = file
             .dta
@@ -144,6 +147,7 @@ impl Config {
             .map(|dta| dta.check(directory))
             .collect::<Result<Vec<_>, _>>()?;
         check_distinct(&dtas, file.group.is_some())?;
+
         let together = match file.group {
             Some(_) if !file.together.is_empty() => {
                 return Err(ConfigError::value(
@@ -160,6 +164,7 @@ impl Config {
             }
             None => Together::check(file.together, &dtas)?,
         };
+
         Ok(Config {
             key: match file.key_file {
                 Some(file) => Some(read_signing_key(&directory.join(file))?),
@@ -193,6 +198,7 @@ pub fn read_signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
         path: path.to_owned(),
         source,
     })?;
+
     if base::files::check_secret(path).is_err() {
         return Err(ConfigError::OpenKeyFile {
             path: path.to_owned(),
@@ -215,7 +221,8 @@ fn usual_seen_dir(directory: &Path) -> PathBuf {
     }
 }
 
-/// A group has its own rules for commitments.
+/// Refuses two D-TAs with the same name, authority id, node key or commitment. A group has its own rules for
+/// commitments.
 fn check_distinct(dtas: &[DtaPins], are_a_group: bool) -> Result<(), ConfigError> {
     for (at, second) in dtas.iter().enumerate() {
         for first in &dtas[..at] {
@@ -236,6 +243,7 @@ fn check_distinct(dtas: &[DtaPins], are_a_group: bool) -> Result<(), ConfigError
             } else {
                 continue;
             };
+
             return Err(ConfigError::Same {
                 first: first.name.clone(),
                 second: second.name.clone(),

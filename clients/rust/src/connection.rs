@@ -70,6 +70,7 @@ impl Silence {
                 self.0.store(true, Ordering::Relaxed);
             }
         }
+
         let waiting = Waiting(&self.0);
         let answer = answer.await;
         std::mem::forget(waiting);
@@ -106,6 +107,7 @@ impl Connection {
             Some(query) => format!("{}?{query}", message.path),
             None => message.path.to_owned(),
         };
+
         let (sender, silence) = self.sender().await?;
         let response = match sender {
             Sender::Http2(mut sender) => {
@@ -122,6 +124,7 @@ impl Connection {
                 sender.send_request(request).await
             }
         };
+
         Ok(Opened(response.map_err(DtaError::Http)?, silence))
     }
 
@@ -134,6 +137,7 @@ impl Connection {
             }
             *shared = None;
         }
+
         let (sender, silence) = (self.connect().await?, Silence::default());
         if let Sender::Http2(sender) = &sender {
             *shared = Some((sender.clone(), silence.clone()));
@@ -145,6 +149,7 @@ impl Connection {
         let tls = dial(&self.endpoint, &self.tls).await?;
         let http2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
         let io = TokioIo::new(tls);
+
         if http2 {
             let handshake = http2::handshake(TokioExecutor::new(), io).await;
             let (sender, connection) = handshake.map_err(DtaError::Http)?;
@@ -168,6 +173,7 @@ fn request(message: Message, uri: &str) -> Result<Request<Full<Bytes>>, DtaError
     for (name, value) in &message.headers {
         builder = builder.header(*name, value);
     }
+
     let body = Full::new(Bytes::from(message.body));
     builder.body(body).map_err(|_| DtaError::Request)
 }
@@ -193,6 +199,7 @@ impl Opened {
                 Ok(error) => DtaError::Http(*error),
                 Err(_) => DtaError::TooLong { most: MAX_REPLY },
             })?;
+
         Ok(Reply {
             status: head.status.as_u16(),
             headers: head.headers,
@@ -230,10 +237,12 @@ impl Lines {
                 self.read = Zeroizing::new(self.read[end + 1..].to_vec());
                 return Ok(Some(line));
             }
+
             searched = self.read.len();
             if searched > MAX_REPLY {
                 return Err(DtaError::TooLong { most: MAX_REPLY });
             }
+
             let Some(frame) = self.silence.watch(self.body.frame()).await else {
                 return Ok(None);
             };

@@ -32,7 +32,8 @@ pub(crate) const PRODUCT: &str = "dta-client";
 /// How long to wait for one address before also trying the next.
 const HEAD_START: Duration = Duration::from_secs(2);
 
-/// For the program's own calls to a login service. `ca` is PEM. Without it, the public CAs and the system's count.
+/// Opens a TLS stream for the program's own HTTP/1.1 calls to a login service. `ca` is PEM. Without it, the public CAs
+/// and the system's are trusted.
 pub async fn dial_http1(
     url: &str,
     ca: Option<&str>,
@@ -58,6 +59,7 @@ pub(crate) fn dial<'a>(
             ),
             None => (endpoint.host.as_str(), endpoint.port),
         };
+
         let unreachable = |error: io::Error| {
             DtaError::Connect(match proxy {
                 Some(_) => io::Error::new(
@@ -70,6 +72,7 @@ pub(crate) fn dial<'a>(
                 None => error,
             })
         };
+
         let connect = |address: SocketAddr| async move {
             let mut tcp = TcpStream::connect(address).await.map_err(unreachable)?;
             tcp.set_nodelay(true).map_err(unreachable)?;
@@ -81,6 +84,7 @@ pub(crate) fn dial<'a>(
                 .await
                 .map_err(DtaError::Tls)
         };
+
         let attempts = lookup_host(first_hop)
             .await
             .map_err(unreachable)?
@@ -96,6 +100,7 @@ async fn first_to_answer<T>(
 ) -> Result<T, DtaError> {
     let (mut waiting, mut running) = (attempts.into_iter(), FuturesUnordered::new());
     let mut failure = DtaError::Connect(io::Error::other("the host name resolves to no address"));
+
     loop {
         running.extend(waiting.next());
         match tokio::time::timeout(head_start, running.next()).await {
@@ -108,7 +113,8 @@ async fn first_to_answer<T>(
     }
 }
 
-/// A proxy that cannot be used is an error, so that no call bypasses it unnoticed.
+/// The outbound proxy for this endpoint, if any. A proxy that cannot be used is an error, so that no call bypasses it
+/// unnoticed.
 fn proxy_for(endpoint: &Endpoint) -> Result<Option<Intercept>, DtaError> {
     let unusable = |why: String| DtaError::Connect(io::Error::other(why));
     let proxy = Outbound::in_force().map_err(|error| unusable(causes(&error)))?;
@@ -140,11 +146,13 @@ async fn tunnel(tcp: TcpStream, proxy: &Intercept, endpoint: &Endpoint) -> io::R
     let request = request
         .body(Empty::<Bytes>::new())
         .map_err(io::Error::other)?;
+
     let (mut sender, connection) = http1::handshake(TokioIo::new(tcp))
         .await
         .map_err(io::Error::other)?;
     // Safe to ignore: the waiting request gets the same error.
     tokio::spawn(async move { connection.with_upgrades().await.ok() });
+
     let reply = sender
         .send_request(request)
         .await
@@ -155,6 +163,7 @@ async fn tunnel(tcp: TcpStream, proxy: &Intercept, endpoint: &Endpoint) -> io::R
             reply.status()
         )));
     }
+
     let upgraded = hyper::upgrade::on(reply).await.map_err(io::Error::other)?;
     Ok(upgraded
         .downcast::<TokioIo<TcpStream>>()

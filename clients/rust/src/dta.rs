@@ -43,13 +43,13 @@ pub(crate) use log::fetch_proofs;
 pub(crate) use permits::VerifiedPermit;
 pub(crate) use permits::{PermitStream, SharedPoints, VerifiedChunk};
 
-/// One configured D-TA.
+/// The client for one configured D-TA.
 pub(crate) struct Dta {
     pins: DtaPins,
     connection: Connection,
     timeout: Duration,
     retry: Retry,
-    /// For the rounds of proofs that run beside the requests.
+    /// A handle to this value, for the rounds of proofs that run in the background.
     this: Weak<Dta>,
     signer: Option<Arc<SigningKey>>,
     notes: Arc<Notes>,
@@ -59,7 +59,7 @@ pub(crate) struct Dta {
     seen_key: SeenResponseKey,
     response_key: Mutex<Option<VerifyingKey>>,
     parts: OnceCell<Vec<PartInfo>>,
-    /// Kept only for a member of a group.
+    /// The D-TA's recent failures and running calls. Tracked only for a member of a group.
     pub(crate) standing: watch::Sender<Standing>,
 }
 
@@ -74,14 +74,15 @@ pub(crate) struct Manner<'a> {
     pub(crate) notes: &'a Arc<Notes>,
 }
 
-/// One D-TA's reply. Its signature is verified. Only the device can open it, and must then check the proof inside.
+/// One D-TA's encrypted reply, whose signature is verified. Only the device can decrypt it, and must then check the
+/// proof inside.
 #[derive(Debug)]
 pub struct SealedShare {
     /// The D-TA's name.
     pub dta: String,
     /// The reply to a request for a client share with a proof.
     pub reply: SealedReply,
-    /// The request that the reply is sealed for.
+    /// The request that the encryption is bound to.
     pub context: ReplyContext,
     /// The pinned commitment.
     pub commitment: Commitment,
@@ -94,7 +95,7 @@ pub(crate) struct Verified<T> {
     pub(crate) value: T,
     pub(crate) key: KeyVersion,
     pub(crate) pin: KeyPin,
-    /// Whether the D-TA says that this key is a part.
+    /// Whether the D-TA says that this key is a threshold share.
     pub(crate) is_part: bool,
 }
 
@@ -105,7 +106,7 @@ impl Dta {
         Self::with_memory(pins, manner, log, seen_key)
     }
 
-    /// Another handle to this D-TA, on a connection of its own and without a memory of its log.
+    /// Another handle to this D-TA, with a connection of its own and without the stored checkpoints of its log.
     pub(crate) fn without_memory(&self) -> Result<Arc<Dta>, rustls::Error> {
         let manner = Manner {
             timeout: self.timeout,
@@ -114,6 +115,7 @@ impl Dta {
             signer: self.signer.as_ref(),
             notes: &self.notes,
         };
+
         Self::with_memory(
             self.pins.clone(),
             &manner,
@@ -160,6 +162,7 @@ impl Dta {
         let issuer = customer.ok_or_else(|| ClientError::NoCustomerName {
             dta: self.name().to_owned(),
         })?;
+
         let failed = |source| ClientError::Dta {
             dta: self.name().to_owned(),
             source: Box::new(source),
@@ -177,6 +180,7 @@ impl Dta {
             grant: order.grant,
             subject: order.identity,
         };
+
         if order.grant == Grant::ClientShare {
             self.notes.take(Note {
                 authority: self.pins.authority,
@@ -186,6 +190,7 @@ impl Dta {
                 path: CLIENT_SHARES_PATH.to_owned(),
             });
         }
+
         ticket
             .sign(signer)
             .map_err(|error| failed(DtaError::Sign(error)))
@@ -241,15 +246,18 @@ impl Dta {
         let body = self
             .post(by, CLIENT_SHARES_PATH, |to| request(to).to_json())
             .await?;
+
         let reply = ClientShareReply::parse(&body)?;
         let pin = self.pin(key, reply.key, &reply.commitment)?;
         let share = ClientShare::from_compressed(reply.share.as_bytes())?;
+
         let point = IdentityPoint::hash(
             suite(pin.suite),
             &Identity::from_bytes(*identity.as_bytes()),
         );
         let statement = [Statement::client_share(&point, &share)];
         self.check_proof(reply.proof.as_ref(), reply.key, &pin, &statement)?;
+
         Ok(Verified {
             value: share,
             key: reply.key,
@@ -273,12 +281,14 @@ impl Dta {
             encoding: None,
             proof: true,
         };
+
         let answer = self
             .call(
                 by,
                 Ask::proven(CLIENT_SHARES_PATH, request.to_json(), proof),
             )
             .await?;
+
         Ok(SealedShare {
             dta: self.name().to_owned(),
             reply: SealedReply::parse(&answer.body)?,
@@ -302,6 +312,7 @@ impl Dta {
         let body = self
             .post(by, SERVER_SHARES_PATH, |to| request(to).to_json())
             .await?;
+
         let reply = ServerShareReply::parse(&body)?;
         let pin = self.pin(key, reply.key, &reply.commitment)?;
         let share = ServerShare::from_compressed(reply.share.as_bytes())?;
@@ -311,6 +322,7 @@ impl Dta {
                 key: reply.key,
                 source,
             })?;
+
         Ok(Verified {
             value: share,
             key: reply.key,
@@ -331,7 +343,8 @@ impl Dta {
         Ok(introduction)
     }
 
-    /// Whether the last pinned key is a part. For replies that only a device can open, so the D-TA is asked once.
+    /// The last pinned key, if it is a threshold share. The client cannot read that from a reply that only a device can
+    /// decrypt, so it asks the D-TA once.
     pub(crate) async fn pins_a_part(&self, by: &By) -> Option<KeyVersion> {
         let ask = || async { self.introduction(by).await.map(|said| said.parts) };
         let (parts, (key, _)) = (
@@ -352,6 +365,7 @@ impl Dta {
         if asked.is_some_and(|asked| asked != named) {
             return Err(DtaError::NotPinned(named));
         }
+
         let pin = self
             .pins
             .keys
@@ -363,6 +377,7 @@ impl Dta {
                 found: *commitment,
             });
         }
+
         Ok(*pin)
     }
 
@@ -391,6 +406,7 @@ impl Dta {
             key: &key.key.to_string(),
             suite: suite(key.suite),
         };
+
         let commitment: Commitment = Commitment::from_compressed(key.commitment.as_bytes())?;
         let bytes = hex::decode(proof).unwrap_or_default();
         KnowledgeProof::from_bytes(&bytes)

@@ -19,7 +19,7 @@ pub enum ClientError {
     /// A call to one D-TA failed.
     #[error("D-TA {dta}")]
     Dta {
-        /// Its name in `customer.toml`.
+        /// The D-TA's name in `customer.toml`.
         dta: String,
         /// The cause.
         source: Box<DtaError>,
@@ -37,11 +37,11 @@ pub enum ClientError {
     Suites {
         /// One D-TA.
         first: String,
-        /// Its suite.
+        /// The first D-TA's suite.
         first_suite: Suite,
         /// A D-TA with a different suite.
         second: String,
-        /// Its suite.
+        /// The second D-TA's suite.
         second_suite: Suite,
     },
     /// A request without a ticket needs the customer's signing key.
@@ -148,7 +148,8 @@ impl ClientError {
         matches!(self, ClientError::Dta { source, .. } if matches!(&**source, DtaError::Log(error) if error.is_a_contradiction()))
     }
 
-    /// Whether the D-TA has too many requests under this customer's keys, or in all. A thief could cause that.
+    /// Whether the D-TA has too many requests, either under this customer's keys or in total. An attacker with a stolen
+    /// key could cause that.
     pub fn is_crowded_out(&self) -> bool {
         use wire::ProblemType::{Overloaded, RateLimited};
         (self.problem()).is_some_and(|problem| matches!(problem.kind(), RateLimited | Overloaded))
@@ -221,7 +222,7 @@ pub enum DtaError {
     Unverified {
         /// What is wrong with the signature.
         source: ResponseError,
-        /// Its status code.
+        /// The reply's status code.
         status: u16,
         /// What the reply claims, if it is a problem document.
         claim: Option<Problem>,
@@ -338,12 +339,12 @@ impl From<LogError> for DtaError {
     }
 }
 
-/// The member of a reply by which a part says that it is one.
+/// The member of a reply that marks its key as a threshold share.
 const PART: &str = "part";
 
 impl DtaError {
-    /// The key is a part, and its shares were about to be added. Programs match on every variant, so this has none of
-    /// its own.
+    /// The error for a key that is a threshold share, but whose shares were about to be added. Customers' programs
+    /// match on every variant, so this error has no variant of its own.
     pub fn stray_part(key: KeyVersion) -> Self {
         DtaError::Form(FieldError {
             field: PART.to_owned(),

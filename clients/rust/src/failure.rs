@@ -20,6 +20,7 @@ pub fn client(error: ClientError) -> Error {
         ),
         _ => error.remedy(),
     };
+
     match (exit(&error), &error) {
         // Neither a locked D-TA nor a load balancer can sign its reply, so leave that cause out.
         (exit, ClientError::Dta { source, .. })
@@ -54,6 +55,7 @@ fn exit(error: &ClientError) -> Exit {
             _ => Exit::Refused,
         };
     }
+
     match error {
         ClientError::UnknownDta { .. }
         | ClientError::UnknownTogether { .. }

@@ -19,14 +19,14 @@ use crate::tls::Roots;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Keeps the same files as a customer's `seen_dir`.
+/// Follows one D-TA's log, and stores its evidence in the same files as a customer's `seen_dir`.
 pub struct Follower {
     connection: Connection,
     log: Arc<SeenLog>,
 }
 
 impl Follower {
-    /// `ca` is PEM. Without it, the public web roots are trusted.
+    /// Creates a follower. `ca` is PEM. Without it, the public web roots are trusted.
     ///
     /// # Errors
     /// What is wrong with the address or with `ca`.
@@ -39,6 +39,7 @@ impl Follower {
         let roots = ca.map_or_else(|| Ok(Roots::system()), Roots::from_pem)?;
         let tls = roots.tls().map_err(|error| error.to_string())?;
         let endpoint = Endpoint::parse(url).map_err(|error| error.to_string())?;
+
         Ok(Self {
             connection: Connection::new(endpoint, tls),
             log: SeenLog::of_key(directory, key),
@@ -85,7 +86,8 @@ impl Follower {
             .begin_anew(&dated(unix_seconds()), &reply.checkpoint)?)
     }
 
-    /// The directory in which a checkpoint belongs to this log's evidence, if its file's name ends in `.cosigned`.
+    /// The directory of this log's evidence. A checkpoint in it counts as evidence if its file's name ends in
+    /// `.cosigned`.
     pub fn evidence(&self) -> &Path {
         self.log.evidence_directory()
     }

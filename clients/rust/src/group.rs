@@ -1,4 +1,4 @@
-//! A group: D-TAs that hold parts of one key, so that any t parties can serve.
+//! A group: D-TAs that hold threshold shares of one key, so that any t parties can serve.
 //!
 //! ```toml
 //! [group]
@@ -18,7 +18,8 @@ use wire::api::{PermitDate, RevocationInfo, Suite};
 use crate::config::{ConfigError, DtaPins, KeyPin};
 use crate::revoke::Answered;
 
-/// The `[group]` of a `customer.toml`, with each member's number. Any `threshold` numbers give its commitment.
+/// The `[group]` of a `customer.toml`, with each member's number. The commitments of any `threshold` parties
+/// interpolate to the group's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     threshold: u8,
@@ -27,7 +28,7 @@ pub struct Group {
 }
 
 impl Group {
-    /// `numbers` are those of `dtas`, in the same order.
+    /// Validates a group's configuration. `numbers` has the party of each of `dtas`, in the same order.
     pub(crate) fn check(
         threshold: u8,
         commitment: Commitment,
@@ -51,8 +52,10 @@ impl Group {
             }
             members.push((number, pin.commitment));
         }
+
         check_group(threshold, &commitment, &members)
             .map_err(|error| ConfigError::value("group", error.to_string()))?;
+
         let names = dtas.iter().map(|dta| dta.name.clone());
         Ok(Self {
             threshold,
@@ -91,7 +94,7 @@ impl Group {
         self.numbers.get(dta).copied()
     }
 
-    /// How many more parties may be away if only these members serve. Negative if they are already too few.
+    /// How many more parties may be down if only these members serve. Negative if they are already too few.
     pub fn spare<'a>(&self, serving: impl IntoIterator<Item = &'a str>) -> i32 {
         let parties = serving.into_iter().filter_map(|dta| self.number_of(dta));
         let parties = BTreeSet::from_iter(parties).len();
@@ -107,7 +110,8 @@ impl Group {
         })
     }
 
-    /// A party refuses once all its machines do, and k - t + 1 parties that refuse leave fewer than t.
+    /// As [`Self::in_force`], with each member's effective day from `day_of`. A party refuses once all its machines do,
+    /// and k - t + 1 parties that refuse leave fewer than t.
     pub(crate) fn in_force_by(
         &self,
         day_of: impl Fn(&str) -> Option<PermitDate>,
@@ -117,6 +121,7 @@ impl Group {
             let days: Option<Vec<_>> = machines.map(|(dta, _)| day_of(dta)).collect();
             days?.into_iter().max()
         };
+
         let mut days: Vec<_> = (1..=self.parties()).filter_map(of_party).collect();
         days.sort_unstable();
         days.get(usize::from(self.parties() - self.threshold))

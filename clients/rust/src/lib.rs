@@ -17,8 +17,10 @@
 //! - The audit log must contain all that earlier replies have shown of it, and the response key must not be older. The
 //!   client keeps its evidence in [`Config::seen_dir`], and has each D-TA prove that once a minute.
 //!
-//! It also [notes](Note) each request for a share, a revocation or a split there, so that `dta request log` can tell
-//! whether somebody else has used the signing key.
+//! The client also [records](Note) each request for a share, a revocation or a split there, so that `dta request log`
+//! can detect whether somebody else has used the signing key.
+//!
+//! Of this workspace's crates, it may use only `audit`, `auditor`, `base`, `mpin` and `wire`.
 //!
 //! If a call gets no answer, the client signs it again and retries ([`Retry`]). It does not retry a refusal. An error
 //! names the D-TA, its source gives the cause, and `remedy()` suggests what to do.

@@ -41,6 +41,7 @@ impl MpinId {
             id: name.to_owned(),
             salt: hex::encode(salt),
         };
+
         let json = wire::canonical_json(&members).expect("strings and an integer");
         let text = String::from_utf8(json).expect("JSON is UTF-8");
         Ok(MpinId { text })
@@ -54,6 +55,7 @@ impl MpinId {
         let members: Members = serde_json::from_str(text).map_err(|_| MpinIdError::Format)?;
         let mut salt = [0; 16];
         hex::decode_to_slice(&members.salt, &mut salt).map_err(|_| MpinIdError::Format)?;
+
         let again = Self::with_salt(&members.id, &salt)?;
         if members.v != 1 || again.text != text {
             return Err(MpinIdError::Format);

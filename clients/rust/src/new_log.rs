@@ -1,7 +1,7 @@
-//! A D-TA's audit log that has begun anew, after a restore without the old log or after a recovery.
+//! Reviews and accepts a D-TA's new audit log, which it starts after a restore without the old log or after a recovery.
 //!
-//! Whoever has the node key can claim that, so the client never decides it. It shows a person what the D-TA says, and
-//! goes by that person's word.
+//! Anybody who has the node key can claim such an event, so the client never accepts a new log by itself. It shows a
+//! person what the D-TA says, and that person decides.
 
 use std::path::PathBuf;
 
@@ -18,7 +18,7 @@ use crate::{Client, ClientError, DtaError, Source, Which};
 pub struct LogReview {
     /// The D-TA's name.
     pub dta: String,
-    /// Why the log has begun anew, according to the D-TA. `None` if it gives no reason that is not accepted yet.
+    /// Why the D-TA says it started a new log. `None` if it gives no reason, or only one that was already accepted.
     pub began: Option<LogBeginning>,
     /// How many entries the log has.
     pub size: u64,
@@ -31,7 +31,7 @@ pub struct LogReview {
     pub acceptance: AcceptedLog,
 }
 
-/// A person's decision that a D-TA's log begins anew at this checkpoint.
+/// A person's decision to accept a D-TA's new log, from this checkpoint on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AcceptedLog {
@@ -88,13 +88,14 @@ impl Client {
         let Some(dta) = dtas.find(|dta| dta.authority_id() == accepted.authority) else {
             return Ok(None);
         };
+
         let kept = (dta.log()).begin_anew(&dated(accepted.since), &accepted.checkpoint);
         kept.map(Some)
             .map_err(|error| failed(dta, DtaError::from(error)))
     }
 }
 
-/// `2027-03-02T091407`
+/// Formats a time for the name of a folder, such as `2027-03-02T091407`.
 pub(crate) fn dated(seconds: u64) -> String {
     let time = Timestamp::from_unix_millis(seconds.saturating_mul(1_000)).to_string();
     time[..19].replace(':', "")

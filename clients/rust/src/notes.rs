@@ -1,7 +1,7 @@
-//! Notes of a customer's own requests, by which it knows them again in a D-TA's log.
+//! Records of a customer's own requests, by which it recognises them in a D-TA's log.
 //!
-//! A request is noted durably before it is sent. So a logged request without a note was made by somebody else, and a note
-//! without an entry is only a request that failed.
+//! A request is recorded durably before it is sent. So a logged request without a record was made by somebody else, and
+//! a record without an entry is only a request that failed.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
@@ -17,7 +17,7 @@ use wire::api::AuthorityIdHex;
 
 const NOTES: &str = "notes";
 const DAY: u64 = 86_400;
-/// So many notes wait in memory while they cannot be written.
+/// How many records may wait in memory while they cannot be written.
 const MOST_UNWRITTEN: usize = 10_000;
 
 /// What identifies a request in the log. The nonce alone would not, since it is free again once it has expired.
@@ -36,7 +36,8 @@ pub struct Note {
 }
 
 impl Note {
-    /// The note of a key order with this hash, which the key `keyid` has signed. The log has no other mark of an order.
+    /// The record of a key request with this hash, which the key `keyid` has signed. Nothing else in the log identifies
+    /// a key request.
     pub fn of_key_order(authority: AuthorityIdHex, keyid: &str, order: base::Hash) -> Self {
         Self {
             authority,
@@ -64,26 +65,26 @@ impl Note {
     }
 }
 
-/// Where a client keeps its notes. By default that is [`NoteFiles`] in `seen_dir`.
+/// Where a client stores the records of its requests. By default that is [`NoteFiles`] in `seen_dir`.
 pub trait Notebook: Send + Sync {
-    /// Returns once the note is durable. It may block.
+    /// Writes a record, and returns once it is durable. May block.
     ///
     /// # Errors
-    /// Why it is not. The client then sends the request anyway, and offers the note again later.
+    /// Why the record is not durable. The client then sends the request anyway, and offers the record again later.
     fn write(&self, note: &Note) -> Result<(), String>;
 }
 
-/// The notes in a `seen_dir`: one file for each D-TA and day, to which any number of processes append.
+/// The request records in a `seen_dir`: one file for each D-TA and day, to which any number of processes append.
 #[derive(Clone, Debug)]
 pub struct NoteFiles {
     directory: PathBuf,
 }
 
 impl NoteFiles {
-    /// Older notes may be removed, so older requests are not judged.
+    /// How long records are retained, in seconds. Older ones may be removed, so older requests are not checked.
     pub const KEPT_FOR: u64 = 400 * DAY;
 
-    /// The notes in this `seen_dir`.
+    /// The records in this `seen_dir`.
     pub fn of(seen_dir: &Path) -> Self {
         Self {
             directory: seen_dir.join(NOTES),
@@ -118,6 +119,7 @@ impl NoteFiles {
     /// Removes the files that are older than [`Self::KEPT_FOR`]. One that stays does no harm.
     pub fn remove_old(&self) {
         let oldest = unix_seconds().saturating_sub(Self::KEPT_FOR) / DAY;
+
         for file in fs::read_dir(&self.directory)
             .into_iter()
             .flatten()
@@ -141,7 +143,8 @@ impl Notebook for NoteFiles {
     }
 }
 
-/// Looks requests up in the notes of several directories. It reads each day once, so make it after the log's end is fixed.
+/// Looks requests up in the records of several directories. It reads each day only once, so create it after the log's
+/// end is fixed.
 #[derive(Debug)]
 pub struct NoteIndex {
     sources: Vec<NoteFiles>,
@@ -150,13 +153,13 @@ pub struct NoteIndex {
 }
 
 impl NoteIndex {
-    /// An index of the notes in all these places.
+    /// An index of the records in all these directories.
     pub fn of(sources: Vec<NoteFiles>) -> Self {
         let days = BTreeMap::new();
         Self { sources, days }
     }
 
-    /// Whether any of the directories has this note.
+    /// Whether any of the directories has this record.
     ///
     /// # Errors
     /// If a file exists and cannot be read. The error names it.
@@ -167,6 +170,7 @@ impl NoteIndex {
             if self.days.len() > 2 {
                 self.days.pop_first();
             }
+
             let mut digests = HashSet::new();
             for path in self.sources.iter().map(|source| source.file_of(note)) {
                 read_digests(&path, note.authority, &mut digests).map_err(|error| {
@@ -178,6 +182,7 @@ impl NoteIndex {
             }
             self.days.insert(day, digests);
         }
+
         Ok(self.days[&day].contains(&note.digest()))
     }
 }
@@ -191,6 +196,7 @@ fn read_digests(
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         file => file?,
     };
+
     let prefix = format!("{authority} ");
     for line in BufReader::new(file).split(b'\n') {
         // A copy may have come through Windows.
@@ -201,7 +207,7 @@ fn read_digests(
     Ok(())
 }
 
-/// A client's notebook, and the notes that it could not write yet.
+/// A client's record store, and the records that it could not write yet.
 pub(crate) struct Notes {
     book: Mutex<Arc<dyn Notebook>>,
     unwritten: Mutex<Vec<Note>>,
@@ -219,7 +225,8 @@ impl Notes {
         *lock(&self.book) = book;
     }
 
-    /// Writes the note, and those that wait. A failure must stop no request, least of all a revocation.
+    /// Writes this record and the pending ones. Ignores a failure, which must not stop a request, least of all a
+    /// revocation.
     pub(crate) fn take(&self, note: Note) {
         let _ = self.write(Some(note));
     }
@@ -228,6 +235,7 @@ impl Notes {
         let book = Arc::clone(&lock(&self.book));
         let mut waiting = std::mem::take(&mut *lock(&self.unwritten));
         waiting.extend(new);
+
         while let Some(note) = waiting.last() {
             if let Err(why) = book.write(note) {
                 let mut unwritten = lock(&self.unwritten);

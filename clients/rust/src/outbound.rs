@@ -1,7 +1,7 @@
-//! Which HTTP proxy a call goes through: the one in a site's files, or else the one in the environment.
+//! Which HTTP proxy a call goes through: the one in an instance's files, or else the one in the environment.
 //!
-//! A service does not get the variables of the operator's shell, so a site keeps them in a file. systemd gives that file
-//! to the site's own commands as their environment. The password therefore has a file of its own.
+//! A service does not get the variables of the operator's shell, so an instance stores them in a file. systemd gives
+//! that file to the instance's own commands as their environment. The password therefore has a file of its own.
 
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ pub const SETTINGS: &str = "outbound.env";
 pub const PASSWORD: &str = "outbound.password";
 const LONGEST_FILE: u64 = 64 << 10;
 
-/// Like the environment that it stands in for, this holds for the whole process.
+/// The directory with the proxy's files. Like the environment that it stands in for, it applies to the whole process.
 static SITE: Mutex<Option<PathBuf>> = Mutex::new(None);
 
 /// From now on, each new connection of this process obeys the files in `directory`, if they exist.
@@ -43,7 +43,7 @@ pub struct Outbound {
 impl Outbound {
     pub(crate) fn in_force() -> Result<Option<Self>> {
         let directory = lock(&SITE).clone();
-        // A unit gets a copy of the password, because the site's file belongs to one user.
+        // A unit gets a copy of the password, because the instance's file belongs to one user.
         let credential = std::env::var_os("CREDENTIALS_DIRECTORY")
             .map(PathBuf::from)
             .filter(|place| place.join(PASSWORD).exists());
@@ -53,6 +53,7 @@ impl Outbound {
         let Some(mut proxy) = of_site.or_else(Self::of_environment) else {
             return Ok(None);
         };
+
         if let Some(place) = place.filter(|_| proxy.password.is_none()) {
             proxy.password = read_password(&place)?;
         }
@@ -64,7 +65,7 @@ impl Outbound {
         Self::of_variables(|name| std::env::var(name).ok())
     }
 
-    /// The proxy that a site's directory names, without its password.
+    /// The proxy that an instance's directory names, without its password.
     pub fn read(directory: &Path) -> Result<Option<Self>> {
         let file = directory.join(SETTINGS);
         if !file.exists() {
@@ -86,6 +87,7 @@ impl Outbound {
             if line.is_empty() || line.starts_with(['#', ';']) {
                 continue;
             }
+
             let (name, value) = line.split_once('=').unwrap_or_default();
             let name = name.trim();
             if !["https_proxy", "http_proxy", "no_proxy"].contains(&&*name.to_lowercase()) {
@@ -98,6 +100,7 @@ impl Outbound {
                     "everybody can read this file, so move USER:PASSWORD from line {number} to {PASSWORD}"
                 ));
             }
+
             variables.push((name, value.trim().trim_matches(['"', '\''])));
         }
 
@@ -148,6 +151,7 @@ impl Outbound {
                     .as_ref()
                     .is_ok_and(|url| matcher.intercept(url).is_none())
         };
+
         !self.exceptions.split(',').map(str::trim).any(exempts)
     }
 
@@ -168,7 +172,7 @@ impl Outbound {
     }
 }
 
-/// Reads [`PASSWORD`] in `directory`. A unit's credential is empty if its site has no such file.
+/// Reads [`PASSWORD`] in `directory`. A unit's credential is empty if its instance has no such file.
 pub fn read_password(directory: &Path) -> Result<Option<Text>> {
     let file = directory.join(PASSWORD);
     if !file.exists() {
@@ -182,6 +186,7 @@ pub fn read_password(directory: &Path) -> Result<Option<Text>> {
         ))
         .remedy_is("correct that file, or remove it if the proxy needs no password")
     };
+
     let text = text::decode(&files::read_secret(&file, LONGEST_FILE)?).map_err(|_| malformed())?;
     match text.trim() {
         "" => Ok(None),
@@ -190,7 +195,7 @@ pub fn read_password(directory: &Path) -> Result<Option<Text>> {
     }
 }
 
-/// `Matcher` would cut a password at its first `@` or `/`, and refuse `DOMAIN\user`.
+/// Percent-encodes a password. Otherwise `Matcher` would cut it at its first `@` or `/`, and refuse `DOMAIN\user`.
 fn escaped(password: &str) -> Text {
     let mut text = Text::new(String::with_capacity(3 * password.len()));
     for byte in password.bytes() {

@@ -33,16 +33,16 @@ pub(crate) enum Errand {
     Other,
 }
 
-/// How a member has been doing. Its calls are numbered as they begin.
+/// A group member's recent failures and running calls. The calls are numbered as they begin.
 #[derive(Debug, Default)]
 pub(crate) struct Standing {
     begun: u64,
     running: BTreeSet<u64>,
     /// The running calls that nobody waits for.
     late: BTreeSet<u64>,
-    /// Why its last call failed.
+    /// Why the member's last call failed.
     trouble: Option<String>,
-    /// Why it did not issue when it was last asked to.
+    /// Why the member did not issue when it was last asked to.
     unissued: Option<String>,
 }
 
@@ -51,7 +51,8 @@ impl Standing {
         self.failure().is_none() && self.late.len() < MOST_LATE
     }
 
-    /// A member in trouble gets one call at a time, which finds out when it is back.
+    /// Whether the member has too many abandoned calls. A failing member gets one call at a time, which detects when it
+    /// is back.
     fn is_behind(&self) -> bool {
         self.late.len() >= self.failure().map_or(MOST_LATE, |_| 1)
     }
@@ -68,6 +69,7 @@ pub(crate) async fn complaint(dta: &Dta) -> Option<String> {
     let begun = standing.borrow().begun;
     let has_older = |calls: &BTreeSet<u64>| calls.first().is_some_and(|first| *first <= begun);
     let _ = timeout(GRACE, standing.wait_for(|now| !has_older(&now.running))).await;
+
     let standing = standing.borrow();
     let lags = || has_older(&standing.late).then(|| "has not answered yet".to_owned());
     standing.failure().cloned().or_else(lags)
@@ -170,6 +172,7 @@ where
             sender,
             outcomes,
         };
+
         let is_reserve = |dta: &Dta| question.reserves.iter().any(|name| name == dta.name());
         race.release(|dta| !is_reserve(dta) && !dta.standing.borrow().is_behind());
         race
@@ -185,6 +188,7 @@ where
             if !matches!(lane, Lane::Held) || !is_wanted(&member.dta) {
                 continue;
             }
+
             *lane = Lane::Running;
             let (dta, errand, sender) = (Arc::clone(&member.dta), self.errand, self.sender.clone());
             let (call, begun, counted) = (
@@ -192,6 +196,7 @@ where
                 Instant::now(),
                 Counted::begin(&dta),
             );
+
             tokio::spawn(async move {
                 let mut call = pin!(call);
                 let result = tokio::select! {
@@ -202,6 +207,7 @@ where
                         timeout(left, call).await.unwrap_or(Err(DtaError::Timeout(dta.timeout())))
                     }
                 };
+
                 note(&dta, errand, &result);
                 drop(counted);
                 // There is room for every member, and nobody may be listening any more.
@@ -238,6 +244,7 @@ where
             if self.are_enough(|lane| matches!(lane, Lane::Ended(Ok(_)))) {
                 return Ok(());
             }
+
             if !self.are_enough(|lane| !matches!(lane, Lane::Ended(Err(_)))) {
                 // A refusal says more than a failure, because the others will probably refuse too.
                 let refusal = self.take_error(|error| matches!(error, DtaError::Refused(problem) if !problem.kind().is_failure()));
@@ -245,6 +252,7 @@ where
                     .or_else(|| self.take_error(|_| true))
                     .expect("at first there are t parties"));
             }
+
             if self.lanes.iter().all(|lane| !matches!(lane, Lane::Held)) {
                 self.advance().await;
             } else if !self.are_enough(|lane| matches!(lane, Lane::Running | Lane::Ended(Ok(_))))
@@ -313,6 +321,7 @@ where
     /// The answers of the first t parties, one for each.
     pub(crate) async fn first(mut self) -> Result<Vec<(&'a Dta, T)>, ClientError> {
         self.reach_threshold().await?;
+
         let (group, mut numbers) = (self.group, Vec::new());
         let mut answers = self.answers();
         answers.retain(|(dta, _)| {

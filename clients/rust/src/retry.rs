@@ -70,6 +70,7 @@ impl Retry {
         // A deadline that overflows the clock means no deadline.
         let end = begun.checked_add(self.deadline);
         let end = end.unwrap_or_else(|| begun + Duration::from_secs(u32::MAX.into()));
+
         let mut number = 1;
         loop {
             let left = end.saturating_duration_since(Instant::now()).min(timeout);
@@ -78,6 +79,7 @@ impl Retry {
                 Ok(Err(error)) => error,
                 Err(_) => DtaError::Timeout(timeout),
             };
+
             let wait = wait_after(&error, repeat, number);
             let Some(wait) = wait.filter(|wait| Instant::now() + *wait < end) else {
                 return Err(error);
@@ -85,6 +87,7 @@ impl Retry {
             if number >= self.attempts {
                 return Err(error);
             }
+
             tokio::time::sleep(wait).await;
             number += 1;
         }

@@ -34,7 +34,7 @@ pub struct Revocations {
     pub unnamed: u64,
 }
 
-/// What one D-TA answered.
+/// A D-TA's name, with its answer or error.
 pub type Answered<T> = (String, Result<T, ClientError>);
 
 impl Client {
@@ -56,9 +56,11 @@ impl Client {
         let call = |Asked { dta, by, .. }| async move {
             dta.revoke(&by, &RevokeRequest { identity, from }).await
         };
+
         let Some(group) = question.group else {
             return Ok(question.each(call).await);
         };
+
         let (mut race, begun) = (
             Race::start(group, &question, Errand::Other, call),
             Instant::now(),
@@ -69,6 +71,7 @@ impl Client {
             .is_none()
             && race.advance().await
         {}
+
         race.linger(FOR_THE_REST).await;
         Ok(race.answered(begun.elapsed()))
     }
@@ -128,17 +131,20 @@ impl Question<'_> {
                             DtaError::Timeout(time)
                         }
                     };
+
                     let list = tokio::select! {
                         biased;
                         list = dta.revocations(by, || after_the_others(self.patience())) => list,
                         late = after_the_others(dta.deadline()) => Err(late),
                     };
+
                     if list.is_ok() {
                         listed.send_modify(|names| names.push(dta.name()));
                     }
                     (at, list)
                 }
             });
+
         FuturesUnordered::from_iter(each)
     }
 }
@@ -160,6 +166,7 @@ pub(crate) fn next_page(
             reason: format!("expected at most {MOST_PAGES} pages of {MAX_REVOCATIONS}"),
         });
     }
+
     let mut after = asked_after;
     for info in &page.revocations {
         if after.is_some_and(|after| info.identity <= after) {
@@ -171,6 +178,7 @@ pub(crate) fn next_page(
         }
         after = Some(info.identity);
     }
+
     let last = page.revocations.last().map(|info| info.identity);
     match page.next {
         Some(next) if Some(next) != last => Err(FieldError {

@@ -1,4 +1,4 @@
-//! A customer reads what a D-TA's log says about it, to compare that with its own [notes](crate::Note).
+//! A customer reads what a D-TA's log says about it, to compare that with its own [records](crate::Note).
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::notes::{Note, Notebook};
 use crate::seen::{LogError, Unproved, Warn};
 use crate::{Client, ClientError, DtaError, Source, Which};
 
-/// The events of requests that are noted: each with its call, and with what people call it.
+/// The events of the requests that a customer records: each with its path, and a description for people.
 const REQUESTS: [(&str, &str, &str); 5] = [
     ("client-share", CLIENT_SHARES_PATH, "a client share"),
     ("server-share", SERVER_SHARES_PATH, "the server share"),
@@ -41,7 +41,7 @@ const TELLING: [&str; 7] = [
 ];
 const LONGEST_TEXT: usize = 300;
 
-/// A stretch of a D-TA's log, as far as it concerns this customer.
+/// A range of a D-TA's log, as far as it concerns this customer.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Page {
@@ -49,9 +49,9 @@ pub struct Page {
     pub next: u64,
     /// The size of the D-TA's latest checkpoint.
     pub size: u64,
-    /// Whether the stretch has left the log for an archive, so that nothing is known of it.
+    /// Whether the range has been archived, so that nothing is known of it.
     pub is_gap: bool,
-    /// The requests that a customer notes.
+    /// The requests of the kinds that a customer records.
     pub requests: Vec<LoggedRequest>,
     /// Everything else, such as a new signing key.
     pub news: Vec<News>,
@@ -69,9 +69,9 @@ pub struct LoggedRequest {
     pub time: Timestamp,
     /// The entry's kind, such as `server-share`.
     pub event: String,
-    /// Whether a device made it with a ticket.
+    /// Whether a device made the request with a ticket.
     pub by_ticket: bool,
-    /// The note that its sender would have made.
+    /// The record that the request's sender would have written.
     #[serde(flatten)]
     pub note: Note,
 }
@@ -83,10 +83,10 @@ impl LoggedRequest {
         kind.map_or("something", |(.., what)| what)
     }
 
-    /// A second after which it was certainly signed, by its sender's clock.
+    /// A time after which the request was certainly signed, in Unix seconds by its sender's clock.
     ///
-    /// This goes by `expires`, so a D-TA's clock that is ahead makes no earlier request of the customer look new. A thief
-    /// can look old only until such a request would have expired.
+    /// This is derived from `expires`, so a D-TA's clock that is ahead makes no earlier request of the customer look
+    /// new. An attacker's request can look old only until such a request would have expired.
     pub fn signed_after(&self) -> u64 {
         let life = if self.by_ticket {
             LIFE_SECONDS
@@ -107,13 +107,13 @@ pub struct News {
     pub time: Timestamp,
     /// The entry's kind and what it changed, in printable ASCII.
     pub text: String,
-    /// If one of the customer's keys has signed for a further key: the note that its holder would have made.
+    /// If one of the customer's keys has signed for a further key: the record that its owner would have written.
     #[serde(skip)]
     pub key_order: Option<Note>,
 }
 
 impl Client {
-    /// Keeps the notes of later requests in `book`, and not in `seen_dir`.
+    /// Stores the records of later requests in `store`, and not in `seen_dir`.
     pub fn keep_notes_in(&self, book: Arc<dyn Notebook>) {
         self.notes.keep_in(book);
     }
@@ -127,10 +127,10 @@ impl Client {
         }
     }
 
-    /// Writes the notes that could not be written before their requests were sent. It may block.
+    /// Writes the records that could not be written before their requests were sent. May block.
     ///
     /// # Errors
-    /// Why they still cannot. Until then, those requests look like somebody else's.
+    /// Why the records still cannot be written. Until they are, their requests look like somebody else's.
     pub fn write_late_notes(&self) -> Result<(), String> {
         self.notes.write(None)
     }
@@ -175,7 +175,7 @@ impl Client {
             .map_err(|error| failed(dta, error.into()))
     }
 
-    /// How many new logs of a D-TA were accepted in `seen_dir`. An index means another entry after each.
+    /// How many new logs of a D-TA were accepted in `seen_dir`. After each, the same index refers to a different entry.
     ///
     /// # Errors
     /// [`ClientError::UnknownDta`].
@@ -196,6 +196,7 @@ impl Client {
         let Asked { dta, by, .. } = &self.signed(Source::One(name), Which::Only)?.asked[0];
         let read = async {
             let page = dta.log_page(by, PageQuery { from, to }).await?;
+
             let (mut requests, mut news) = (Vec::new(), Vec::new());
             for entry in page.entries {
                 match REQUESTS.iter().find(|(event, ..)| *event == entry.event) {
@@ -205,6 +206,7 @@ impl Client {
                     None => news.push(news_in(&entry, dta.authority_id())),
                 }
             }
+
             Ok::<_, DtaError>(Page {
                 next: page.next,
                 size: page.size,
@@ -214,6 +216,7 @@ impl Client {
                 days: page.days,
             })
         };
+
         read.await.map_err(|error| failed(dta, error))
     }
 
@@ -232,6 +235,7 @@ impl Client {
                 },
             )
         };
+
         let search = async {
             let first = look_at(0).await?;
             let is_late = |found: Option<Timestamp>| found.is_some_and(|found| found >= time);
@@ -245,6 +249,7 @@ impl Client {
             }
             Ok(low)
         };
+
         search.await.map_err(|error| failed(dta, error))
     }
 }
@@ -261,6 +266,7 @@ fn request_in(
             .map(str::to_owned)
             .ok_or_else(|| lacks(name))
     };
+
     Ok(LoggedRequest {
         note: Note {
             authority,
@@ -293,6 +299,7 @@ fn news_in(entry: &LoggedEntry, authority: AuthorityIdHex) -> News {
     let told = TELLING
         .iter()
         .filter_map(|name| Some(format!("{name} {}", shown(entry.fields.get(*name)?))));
+
     let policy = |name| entry.fields.get(name).and_then(Value::as_object);
     let changed = policy("after")
         .into_iter()
@@ -301,6 +308,7 @@ fn news_in(entry: &LoggedEntry, authority: AuthorityIdHex) -> News {
             let old = policy("before").and_then(|before| before.get(key));
             (old != Some(new)).then(|| format!("{key} is now {}", shown(new)))
         });
+
     let details = Vec::from_iter(told.chain(changed)).join(", ");
     let text = format!("{}: {details}", entry.event);
     let printable = |letter: char| {
@@ -310,6 +318,7 @@ fn news_in(entry: &LoggedEntry, authority: AuthorityIdHex) -> News {
             ' '
         }
     };
+
     News {
         index: entry.index,
         time: entry.time,

@@ -1,8 +1,8 @@
 //! What each D-TA offers the customer's signing key, and the one rule for whether a member serves.
 //!
-//! A member **serves** a need if it answers, has not suspended the customer, holds its pinned part, has given the signing
-//! key the role, and allows the operation. For permits, its limits must also reach the group's. Those are the limits of
-//! the t-th best party, so no single member lowers or raises them.
+//! A member **serves** a need if it answers, has not suspended the customer, holds its pinned threshold share, has
+//! given the signing key the role, and allows the operation. For permits, its limits must also reach the group's. Those
+//! are the limits of the t-th best party, so no single member lowers or raises them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,17 +28,17 @@ use crate::together::Which;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Offer {
-    /// Its name in `customer.toml`.
+    /// The D-TA's name in `customer.toml`.
     pub dta: String,
-    /// The name that it gives itself.
+    /// The name that the D-TA gives itself.
     pub name: String,
-    /// Its clock, in Unix seconds.
+    /// The D-TA's clock, in Unix seconds.
     pub time: u64,
     /// The customer's record there.
     pub customer: CustomerInfo,
     /// What the customer's policy allows. `None` from a D-TA of an earlier release, which is taken to allow all.
     pub operations: Option<Vec<Operation>>,
-    /// The customer's keys there that are parts of a group's key.
+    /// The customer's keys at this D-TA that are threshold shares of a group's key.
     pub parts: Vec<PartInfo>,
     has_pinned_key: bool,
 }
@@ -48,9 +48,9 @@ pub struct Offer {
 #[non_exhaustive]
 pub struct Survey<'a> {
     group: Option<&'a Group>,
-    /// In the order of `customer.toml`.
+    /// What each D-TA that answered offers, in the order of `customer.toml`.
     pub offers: Vec<Offer>,
-    /// In the same order.
+    /// The name and error of each other D-TA, in the same order.
     pub absent: Vec<(String, ClientError)>,
 }
 
@@ -60,7 +60,7 @@ pub struct Survey<'a> {
 pub enum Wait {
     /// Not at all.
     No,
-    /// As long as a healthy member may lag, to name the odd ones before a call.
+    /// As long as a healthy member may lag, to name the members that do not serve before a call.
     Briefly,
     /// A third of `timeout_seconds`, to report on each.
     ForEach,
@@ -88,11 +88,13 @@ impl<'a> Question<'a> {
         let Some(group) = self.group else {
             return Survey::of_answers(None, self.each(call).await);
         };
+
         let (mut race, begun) = (
             Race::start(group, self, Errand::Other, call),
             Instant::now(),
         );
         race.ask_everyone();
+
         let (patience, mut since) = (self.patience(), None);
         loop {
             let offers = self
@@ -107,6 +109,7 @@ impl<'a> Question<'a> {
                 Wait::Briefly => Some(GRACE),
                 Wait::ForEach => Some(patience),
             };
+
             let has_advanced =
                 match allowed.map(|allowed| *since.get_or_insert_with(Instant::now) + allowed) {
                     Some(end) => timeout_at(end, race.advance()).await.unwrap_or(false),
@@ -131,10 +134,12 @@ impl Offer {
             field: "customer".to_owned(),
             reason: "is missing, though the request was signed".to_owned(),
         })?;
+
         let has_pinned_key = customer
             .keys
             .iter()
             .any(|key| dta.pinned().get(&key.key).is_some_and(|pin| pin.is_of(key)));
+
         Ok(Self {
             dta: dta.name().to_owned(),
             name: info.name,
@@ -146,12 +151,12 @@ impl Offer {
         })
     }
 
-    /// Whether it has a master key that `customer.toml` pins.
+    /// Whether the D-TA has a master key that `customer.toml` pins.
     pub fn has_pinned_key(&self) -> bool {
         self.has_pinned_key
     }
 
-    /// What keeps it from serving these needs, whatever the others offer.
+    /// Why the D-TA cannot serve these needs, whatever the others offer.
     fn lack(&self, needs: &[Role]) -> Option<String> {
         if self.customer.status != CustomerStatus::Active {
             return Some("has suspended this customer".to_owned());
@@ -166,12 +171,14 @@ impl Offer {
         if !self.customer.roles.contains(&role) {
             return Some(format!("has not given the signing key the role `{role}`"));
         }
+
         let operation = match role {
             Role::Enrol | Role::Ticket => Operation::ClientShare,
             Role::Permit => Operation::TimePermit,
             Role::ServerShare => Operation::ServerShare,
             Role::Revoke | Role::Lift => return None,
         };
+
         let is_allowed = self.operations.as_ref()?.contains(&operation);
         (!is_allowed).then(|| format!("does not allow the operation `{operation}`"))
     }
@@ -201,11 +208,12 @@ impl<'a> Survey<'a> {
     /// Returns the survey if all D-TAs have answered, or t parties of a group.
     ///
     /// # Errors
-    /// That of an absent one. A refusal says more than a failure, so it comes first.
+    /// The error of an absent D-TA. In a group a refusal is preferred, because it says more than a failure.
     pub fn answered(mut self) -> Result<Self, ClientError> {
         if self.absent.is_empty() || self.spare_among(|_| true) >= Some(0) {
             return Ok(self);
         }
+
         let is_refusal = |error: &ClientError| {
             error
                 .problem()
@@ -232,6 +240,7 @@ impl<'a> Survey<'a> {
                     counted(all.permit_days, "day")
                 ));
             }
+
             // No client needs more than one chunk at a time.
             let needed = (all.permits_at_once as usize).min(MAX_CHUNK_PERMITS);
             ((own.permits_at_once as usize) < needed).then(|| {
@@ -242,6 +251,7 @@ impl<'a> Survey<'a> {
                 )
             })
         };
+
         Some(format!(
             "D-TA {} {}",
             offer.dta,
@@ -261,7 +271,7 @@ impl<'a> Survey<'a> {
         hindered.chain(absent).collect()
     }
 
-    /// How many more parties may be away. Negative if too few serve these needs, and `None` without a group.
+    /// How many more parties may be down. Negative if too few serve these needs, and `None` without a group.
     pub fn spare(&self, needs: &[Role]) -> Option<i32> {
         self.spare_among(|offer| self.hindrance(offer, needs).is_none())
     }
@@ -280,8 +290,8 @@ impl<'a> Survey<'a> {
         })
     }
 
-    /// The roles that the customer seems to need: those that t parties would serve if the absent ones were generous.
-    /// Enrolling and permits are needed every day, so there one member's word is enough.
+    /// The roles that the customer seems to need: those that t parties would serve if every absent member did.
+    /// Enrolment and permits are needed every day, so for those one member that offers them is enough.
     pub fn usual_needs(&self) -> Vec<Role> {
         let is_needed = |role: &Role| {
             let giving = || {
@@ -296,6 +306,7 @@ impl<'a> Survey<'a> {
                 .is_some_and(|group| group.spare(giving().chain(absent)) >= 0);
             giving().next().is_some() && (are_enough || matches!(role, Role::Enrol | Role::Permit))
         };
+
         Role::ALL.iter().copied().filter(is_needed).collect()
     }
 
@@ -308,6 +319,7 @@ impl<'a> Survey<'a> {
                 .map(|offer| value(offer.customer.limits))
                 .min();
         };
+
         let mut of_parties = BTreeMap::new();
         for offer in self
             .giving_permits()
@@ -316,6 +328,7 @@ impl<'a> Survey<'a> {
             let best = of_parties.entry(group.number_of(&offer.dta)).or_insert(0);
             *best = value(offer.customer.limits).max(*best);
         }
+
         let mut values = Vec::from_iter(of_parties.into_values());
         values.sort_unstable();
         values

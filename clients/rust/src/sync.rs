@@ -25,18 +25,18 @@ pub const MOST_SYNCED: usize = 25_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Synced {
-    /// How many revocations it got, or now enforces from an earlier day.
+    /// How many revocations the D-TA got, or now enforces from an earlier day.
     pub added: usize,
-    /// How many it lacks because they are only in lists that were left out.
+    /// How many revocations the D-TA lacks because they are only in lists that were left out.
     pub withheld: usize,
-    /// Whether its own list was not passed on, because that would have gone beyond the limit.
+    /// Whether the D-TA's own list was not passed on, because that would have exceeded the limit.
     pub is_left_out: bool,
-    /// How many it still enforces without knowing their identities. No other D-TA can get those.
+    /// How many revocations the D-TA still enforces without knowing their identities. No other D-TA can get those.
     pub unnamed: u64,
 }
 
 impl Client {
-    /// Gives each D-TA that answers what any other lists, from the earliest listed day. It passes on at most `most`
+    /// Gives each D-TA that answers what any other lists, from the earliest listed day. Passes on at most `limit`
     /// identities, and leaves out the longest lists if there are more: see [`MOST_SYNCED`].
     ///
     /// In a group, the first t parties are synced at once, and the others when their lists have come.
@@ -54,6 +54,7 @@ impl Client {
             list,
             synced: Synced::default(),
         };
+
         let (mut coming, mut members) = (pin!(question.lists().map(member)), Vec::new());
         while !question.are_t_parties(members.iter().filter_map(Member::name_if_listed))
             && let Some(member) = coming.next().await
@@ -63,12 +64,14 @@ impl Client {
         while let Ok(Some(member)) = timeout(GRACE, coming.next()).await {
             members.push(member);
         }
+
         let ((), late) = tokio::join!(level(&mut members, most), coming.collect::<Vec<_>>());
         let has_news = late.iter().any(|member| member.list.is_ok());
         members.extend(late);
         if has_news {
             level(&mut members, most).await;
         }
+
         members.sort_by_key(|member| member.at);
         let outcome = |Member {
                            asked,
@@ -90,17 +93,17 @@ impl Client {
 
 /// One D-TA during a sync.
 struct Member<'a> {
-    /// Its place in `customer.toml`.
+    /// The D-TA's position in `customer.toml`.
     at: usize,
     asked: &'a Asked,
-    /// Its newest list, or why it takes no further part.
+    /// The D-TA's newest list, or why it takes no further part.
     list: Result<Revocations, DtaError>,
     synced: Synced,
 }
 
 type Days = BTreeMap<IdentityHex, PermitDate>;
 
-/// Gives each member what the lists have, as far as they fit within `most` identities.
+/// Gives each member what the lists have, as far as they fit within `limit` identities.
 async fn level(members: &mut [Member<'_>], most: usize) {
     members.sort_by_key(|member| {
         (
@@ -108,6 +111,7 @@ async fn level(members: &mut [Member<'_>], most: usize) {
             member.at,
         )
     });
+
     let (mut passed_on, mut held_back) = (Days::new(), Days::new());
     for Member { list, synced, .. } in members.iter_mut() {
         let Ok(list) = list else { continue };
@@ -116,6 +120,7 @@ async fn level(members: &mut [Member<'_>], most: usize) {
             .iter()
             .filter(|info| !passed_on.contains_key(&info.identity));
         synced.is_left_out = passed_on.len() + new.count() > most;
+
         let all = if synced.is_left_out {
             &mut held_back
         } else {
@@ -126,6 +131,7 @@ async fn level(members: &mut [Member<'_>], most: usize) {
             *day = info.effective_from.min(*day);
         }
     }
+
     join_all(
         members
             .iter_mut()
@@ -146,6 +152,7 @@ impl Member<'_> {
         if !due.is_empty() {
             self.list = send(self.asked, &due).await;
         }
+
         let Ok(list) = &self.list else { return };
         // Only the list tells what changed. A day cannot move before a permit that this D-TA has issued, and an unnamed
         // revocation may have got its name.
@@ -186,6 +193,7 @@ fn lacking(list: &Revocations, all: &Days, today: Option<PermitDate>) -> Vec<Rev
         identity: *identity,
         from: Some(*from),
     };
+
     all.iter().filter(lacks).map(request).collect()
 }
 

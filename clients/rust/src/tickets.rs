@@ -16,7 +16,7 @@ pub struct TicketOrder {
     pub grant: Grant,
     /// The identity that the ticket is for.
     pub identity: IdentityHex,
-    /// The device's key. The replies are sealed to it, so nobody else can read them.
+    /// The device's key. The replies are encrypted to it, so nobody else can read them.
     pub recipient: RecipientHex,
     /// The lifetime, at most [`wire::ticket::LIFE_SECONDS`].
     pub seconds: u64,
@@ -45,6 +45,7 @@ impl Tickets {
             })?;
             Ok((audience, ticket.to_owned()))
         });
+
         let tickets = read.collect::<Result<_, ClientError>>()?;
         Ok(Tickets {
             key: Arc::new(key),

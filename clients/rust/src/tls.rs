@@ -49,6 +49,7 @@ impl Roots {
                 .add(certificate)
                 .map_err(|error| format!("not a certificate: {error}"))?;
         }
+
         if store.is_empty() {
             return Err("expected at least one PEM certificate".to_owned());
         }

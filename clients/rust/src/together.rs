@@ -77,7 +77,7 @@ impl Together {
         }
     }
 
-    /// The group, if the keys are parts of one.
+    /// The group, if the keys are threshold shares of one.
     pub fn group(&self) -> Option<&Group> {
         self.group.as_ref()
     }
@@ -104,6 +104,7 @@ impl Together {
             };
             return self.tables.values().any(same);
         }
+
         let mut versions = keys.values();
         let first = versions.next();
         !self.several_pinned || versions.all(|version| Some(version) == first)
@@ -127,6 +128,7 @@ fn check_table(
         );
         return Err(ConfigError::value(at(stranger), reason));
     }
+
     let mut keys = BTreeMap::new();
     let mut suite = None;
     for dta in dtas {
@@ -140,6 +142,7 @@ fn check_table(
             .keys
             .get(&version)
             .ok_or_else(|| ConfigError::value(at(&dta.name), format!("{version} is not pinned")))?;
+
         let first = *suite.get_or_insert(pin.suite);
         if first != pin.suite {
             let reason = format!(
@@ -150,6 +153,7 @@ fn check_table(
         }
         keys.insert(dta.name.clone(), version);
     }
+
     Ok(keys)
 }
 

@@ -43,7 +43,7 @@ pub(crate) struct Peers {
     pub(crate) most_connections: u32,
 }
 
-/// Where the other tunnel is.
+/// Which side speaks TLS, and so faces the other tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Side {
@@ -67,7 +67,7 @@ impl From<String> for Source {
     }
 }
 
-/// A name, or `*.` and the end of names.
+/// A machine's name, or `*.` and a suffix of names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) enum Names {
@@ -98,7 +98,7 @@ impl TryFrom<String> for Names {
     }
 }
 
-/// Names, or `key:` and a key's id.
+/// An entry of `deny`: a pattern of names, or `key:` and a key's id.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) enum Denied {
@@ -124,6 +124,7 @@ impl TryFrom<String> for Denied {
         let is_keyid = |id: &str| id.len() == KEYID_LEN && id.chars().all(is_base64);
         // A key or an identity in hex would pass for a name, and deny nobody.
         let is_hex = text.len() == 64 && text.chars().all(|c| c.is_ascii_hexdigit());
+
         match text.strip_prefix("key:") {
             Some(keyid) if is_keyid(keyid) => Ok(Self::Key(keyid.to_owned())),
             None if !is_hex => Names::try_from(text)
@@ -156,6 +157,7 @@ impl Reloadable for Config {
         {
             *path = file.with_file_name("").join(&*path);
         }
+
         if self.tls == Side::To && !self.listen.ip().is_loopback() && !self.anybody_may_connect {
             return Err(usage(format!("whoever reaches {} would speak in this machine's name", self.listen))
                 .remedy_is("set `listen` to a loopback address; if a firewall guards it, set `anybody_may_connect = true`"));

@@ -1,4 +1,5 @@
-//! Whether a peer may be here: its certificate must carry a pass for that certificate's key. TLS proves that it has the key.
+//! Authenticates and authorises a peer. Its certificate must carry a pass for that certificate's key, and TLS proves
+//! that the peer has the key.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -66,7 +67,7 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// Nothing else in the certificate counts, not even its signature.
+    /// Extracts the pass and the key. Nothing else in the certificate counts, not even its signature.
     pub(crate) fn of(certificate: &[u8]) -> Result<Self, Refusal> {
         let read = || {
             let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
@@ -84,6 +85,7 @@ impl Claim {
                 key,
             })
         };
+
         read().ok_or(Refusal::NoPass)
     }
 
@@ -141,9 +143,11 @@ impl Judge {
         self.peers.send_modify(|_| {});
     }
 
-    /// The name comes first, so that most strangers cost no pairing.
+    /// Decides whether a peer may connect. The name is checked first, so that most unauthenticated callers cost no
+    /// pairing.
     pub(crate) fn admit(&self, claim: &Claim, today: u32) -> Result<(), Refusal> {
         self.check_name(claim)?;
+
         // Otherwise a connection that is led back to this machine would pass for one to a peer.
         if *lock(&self.identity) == Some(claim.identity()) {
             return Err(Refusal::Itself(claim.pass.name.clone()));
@@ -160,9 +164,11 @@ impl Judge {
             Some(_) if lock(&self.known).get(identity.as_bytes()) == Some(pass) => return Ok(()),
             Some(_) => self.checks.with_label_values::<&str>(&[]).inc(),
         }
+
         if !pass.is_genuine(&identity, &self.public) {
             return Err(Refusal::NotGenuine(name));
         }
+
         let mut known = lock(&self.known);
         let longest = known.entry(*identity.as_bytes()).or_insert(pass.clone());
         if longest.last_day < last_day {
@@ -178,6 +184,7 @@ impl Judge {
         if *count >= most {
             return Err(Refusal::PeerFull(name.clone()));
         }
+
         *count += 1;
         Ok(Seat { judge: self, name })
     }
@@ -195,7 +202,8 @@ impl Judge {
             {
                 return Refusal::Expired(name.clone(), *last_day);
             }
-            // `self` has the sender.
+
+            // This cannot fail, because `self` holds the sender.
             let _ = changes.changed().await;
         }
     }

@@ -1,7 +1,11 @@
 //! `dta tunnel`: carries TCP connections over TLS 1.3 between machines that have no CA in common, only D-TAs.
 //!
-//! `pass` says what a machine shows, `judge` whether to believe it, `own` how this one shows it, and `relay` moves the
-//! bytes. This file is the process.
+//! Each end authenticates with a pass: the D-TAs' joint signature over its name, its key and a last day. `pass` defines
+//! the format, `verifier` checks a peer's pass, `credentials` loads this machine's, and `relay` moves the bytes. This
+//! file is the process.
+//!
+//! The crate may use only the customer's client, the M-Pin arithmetic, the API's types and the helpers that servers
+//! share. It links no code of the authority or the login service.
 #![forbid(unsafe_code)]
 
 mod config;
@@ -38,7 +42,7 @@ const GLANCE: Duration = Duration::from_secs(1);
 
 struct Tunnel {
     file: ConfigFile<Config>,
-    /// As at the start. The judge has the current peers.
+    /// The configuration at startup. The verifier has the current peers.
     config: Config,
     judge: Arc<Judge>,
     own: Mutex<Arc<Own>>,
@@ -58,6 +62,7 @@ pub fn run(file: PathBuf) -> Result {
     let hangup = Arc::new(Notify::new());
     let heard = Arc::clone(&hangup);
     process::begin(move || heard.notify_one())?;
+
     process::runtime().map_err(failed)?.block_on(async {
         let shutdown = Shutdown::on_signals().map_err(failed)?;
         tokio::select! {
@@ -67,11 +72,12 @@ pub fn run(file: PathBuf) -> Result {
     })
 }
 
-/// Returns only if it cannot start. `hangup` makes it read `file` and its pass again.
+/// Runs the tunnel, and returns only if it cannot start. `hangup` makes it read `file` and its pass again.
 pub async fn serve(file: &Path, hangup: &Notify) -> Result {
     let (file, config) = ConfigFile::<Config>::open(file.to_owned())?;
     let (listen, most) = (config.listen, config.max_connections.get());
     let judge = Arc::new(Judge::new(config.public_key()?, config.peers()));
+
     let last_pass = LastPass::of(file.path());
     let (own, is_stale) = match Own::fetch(&config, &config.pass, &judge).await {
         Ok(own) => (own, false),
@@ -85,6 +91,7 @@ pub async fn serve(file: &Path, hangup: &Notify) -> Result {
     };
     judge.set_identity(own.identity);
     last_pass.keep(&own.pass);
+
     let tunnel = Arc::new(Tunnel {
         own: Mutex::new(Arc::new(own)),
         places: Arc::new(Semaphore::new(most as usize)),
@@ -96,6 +103,7 @@ pub async fn serve(file: &Path, hangup: &Notify) -> Result {
         config,
     });
     process::check_file_limit(tunnel.needed_files());
+
     let listeners = Inherited::default()
         .or_bind(Some(listen))
         .await
@@ -110,8 +118,10 @@ pub async fn serve(file: &Path, hangup: &Notify) -> Result {
             Arc::clone(&tunnel),
         ));
     }
+
     tracing::info!(%listen, name = %tunnel.own().pass.name, "listening");
     process::notify_ready();
+
     let (reloaded, current) = watch::channel(tunnel.config.clone());
     tokio::join!(
         tunnel.accept(listeners),
@@ -141,7 +151,7 @@ impl Tunnel {
             + server_support::config::OTHER_FILES
     }
 
-    /// By looking, since no timer notices that the clock was set or that the machine slept.
+    /// Polls for a new day, since no timer notices that the clock was set or that the machine slept.
     async fn watch_the_day(&self) {
         let mut day = today();
         loop {
@@ -152,7 +162,8 @@ impl Tunnel {
         }
     }
 
-    /// Apart from `keep_fresh`, so that a web server that hangs cannot hold up `deny`.
+    /// Reloads the configuration on SIGHUP. This is separate from `keep_fresh`, so that a web server that hangs cannot
+    /// delay a change of `deny`.
     async fn heed_hangups(&self, hangup: &Notify, current: watch::Sender<Config>) {
         loop {
             hangup.notified().await;
@@ -167,6 +178,7 @@ impl Tunnel {
             if !is_reloaded && self.has_a_pass() && refreshed.elapsed() < REFRESH {
                 continue;
             }
+
             let config = current.borrow_and_update().clone();
             refreshed = Instant::now();
             let fetched = Own::fetch(&config, &config.pass, &self.judge).await;
@@ -175,16 +187,18 @@ impl Tunnel {
                 Ok(own) => self.adopt(own),
                 Err(error) => tracing::error!(error = causes(&error), "keeping the old pass"),
             }
+
             self.show_passes().await;
         }
     }
 
     fn adopt(&self, new: Own) {
         let old = self.own();
-        // A cache on the way may hand out an earlier pass. That of a new key counts, however short it is.
+        // A cache on the way may return an earlier pass. The pass of a new key is taken however soon it ends.
         if new.identity == old.identity && new.pass.last_day <= old.pass.last_day {
             return;
         }
+
         let pass = new.pass.clone();
         self.judge.set_identity(new.identity);
         *lock(&self.own) = Arc::new(new);
@@ -192,7 +206,7 @@ impl Tunnel {
         tracing::info!(name = %pass.name, last_day = %pass.last_day, "has a new pass");
     }
 
-    /// Returns the keys that wait.
+    /// Reloads the configuration. Returns the changed keys that take effect only at a restart.
     fn reload(&self, config: &mut Config) -> Result<Vec<String>> {
         let reread = self.file.read_again()?;
         *config = reread.config;
@@ -225,6 +239,7 @@ impl Monitored for Tunnel {
             "Open connections.",
             self.open_connections(),
         );
+
         scrape.file_limit(self.needed_files());
         self.file.measure(scrape);
         scrape.add(&self.judge.checks);

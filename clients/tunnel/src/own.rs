@@ -1,4 +1,4 @@
-//! This machine's pass: where it comes from, and the TLS settings that show it.
+//! This machine's pass: where it comes from, and the TLS settings that present it.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,8 @@ pub(crate) struct Own {
 }
 
 impl Own {
-    /// Fails unless the peers would accept it, so that the error shows on the machine that has it.
+    /// Loads the key and the pass. Fails unless peers would accept the pass, so that the error shows on the machine
+    /// that has it.
     pub(crate) async fn fetch(
         config: &Config,
         source: &Source,
@@ -52,6 +53,7 @@ impl Own {
             let remedy = error.remedy();
             failed(error).with_remedy(remedy)
         })?;
+
         let (text, source) = match source {
             Source::File(path) => (
                 files::read_text(path, LONGEST_FILE as u64)?.to_string(),
@@ -77,6 +79,7 @@ impl Own {
                 (text, source)
             }
         };
+
         let pass = text.trim().parse().map_err(|why| {
             refused(format!("{source} is not a pass: {why}"))
                 .remedy_is("`pass` must name this machine's file of `dta machine renew`")
@@ -88,14 +91,16 @@ impl Own {
         judge
             .check_pass(&claim, today())
             .map_err(|refusal| refused(format!("{source}: {refusal}")))?;
+
         Self::new(claim.pass, &key, judge).map_err(failed)
     }
 
-    /// Without resumption, since a resumed session shows no pass.
+    /// Builds the TLS settings. Resumption is off, since a resumed session presents no pass.
     pub(crate) fn new(pass: Pass, key: &SigningKey, judge: &Arc<Judge>) -> Result<Self, Any> {
         let identity = pass.name.identity(key.verifying_key());
         let (certificate, key) = self_signed(&pass, key)?;
         let provider = Arc::new(default_provider());
+
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(judge.clone())
@@ -103,6 +108,7 @@ impl Own {
         server.alpn_protocols = vec![CARRY.to_vec(), SHOW.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
+
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])?
             .dangerous()
@@ -110,6 +116,7 @@ impl Own {
             .with_client_auth_cert(vec![certificate], key)?;
         client.resumption = Resumption::disabled();
         client.enable_sni = false;
+
         Ok(Self {
             pass,
             identity,
@@ -119,11 +126,11 @@ impl Own {
     }
 }
 
-/// A copy of the last good pass, so that a tunnel can start while the source of its pass is away or damaged.
+/// A copy of the last good pass, so that a tunnel can start while the source of its pass is unreachable or damaged.
 pub(crate) struct LastPass(PathBuf);
 
 impl LastPass {
-    /// In the state directory that systemd gives, or else beside the configuration.
+    /// The cache is in the state directory that systemd gives, or else beside the configuration.
     pub(crate) fn of(config: &Path) -> Self {
         Self(std::env::var_os("STATE_DIRECTORY").map_or_else(
             || config.with_extension("last-pass"),
@@ -131,7 +138,7 @@ impl LastPass {
         ))
     }
 
-    /// It is checked like any other pass.
+    /// The cached pass as a source, so that it is checked like any other.
     pub(crate) fn source(&self) -> Source {
         Source::File(self.0.clone())
     }
@@ -159,6 +166,7 @@ async fn download(url: &Url, ca: Option<&str>) -> Result<String, Any> {
     let request = http::Request::get(&url[Position::BeforePath..Position::AfterQuery])
         .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
         .body(Default::default())?;
+
     let reply = match url.scheme() {
         "https" => {
             exchange(
@@ -177,6 +185,7 @@ async fn download(url: &Url, ca: Option<&str>) -> Result<String, Any> {
             exchange(TcpStream::connect(address).await?, request, LONGEST_FILE).await?
         }
     };
+
     match reply.status() {
         http::StatusCode::OK => Ok(base::text::decode(reply.body())?.to_string()),
         status => Err(format!("it answered {status}").into()),

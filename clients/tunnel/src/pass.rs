@@ -11,7 +11,7 @@ use wire::keys::VerifyingKey;
 pub(crate) const SCHEME: &str = "dta-machine:";
 const LONGEST_NAME: usize = 200;
 
-/// Safe in a file name, a URL and a log line.
+/// A machine's name, which is safe in a file name, a URL and a log line.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name(String);
 
@@ -62,7 +62,7 @@ pub struct Pass {
 }
 
 impl Pass {
-    /// Whether the D-TAs have given it to this identity. It costs two pairings.
+    /// Whether the D-TAs have issued this pass to this identity. The check costs two pairings.
     pub fn is_genuine(&self, identity: &Identity, public: &ServerShare) -> bool {
         let day = Day::new(self.last_day.day_number());
         mpin::pass::Pass::from_compressed(&self.point)

@@ -1,4 +1,4 @@
-//! Connections: from the first byte until one end closes, or the peer may stay no longer.
+//! Relays connections, from the first byte until one end closes or the peer loses its access.
 
 use std::collections::VecDeque;
 use std::io;
@@ -26,7 +26,7 @@ use crate::config::Side;
 use crate::judge::{Claim, Refusal};
 use crate::own::{CARRY, SHOW};
 
-/// A further handshake ends the oldest, so silent strangers lock nobody out.
+/// A further handshake aborts the oldest, so that idle unauthenticated connections lock nobody out.
 pub(crate) const MOST_OPENING: usize = 1_024;
 const OPENED_WITHIN: Duration = Duration::from_secs(10);
 /// A peer that has vanished is noticed after about this long, plus the system's probes.
@@ -47,7 +47,7 @@ enum Trouble {
 }
 
 impl Trouble {
-    /// The label of its metric, and its words. `None` if a connection has merely been cut.
+    /// The error's metric label and its log message. `None` if a connection has merely been cut.
     fn told(&self) -> Option<(&'static str, String)> {
         let refused = |refusal: &Refusal| (refusal.into(), refusal.to_string());
         Some(match self {
@@ -107,8 +107,9 @@ impl Meters {
         let Some((reason, why)) = outcome.err().and_then(|trouble| trouble.told()) else {
             return;
         };
+
         self.refused.with_label_values(&[reason]).inc();
-        // Scanners must not drown out what a peer has wrong.
+        // TLS errors are throttled separately, so that scanners do not drown out a real peer's errors.
         if let Some(times) = self.complaints[usize::from(reason == "tls")].count() {
             tracing::warn!(
                 from = from.map(tracing::field::display),
@@ -125,6 +126,7 @@ impl Tunnel {
         loop {
             let ((stream, from), tunnel) = (listeners.accept().await, Arc::clone(self));
             tune(&stream);
+
             if self.config.tls == Side::To {
                 let plain = Plain::new(stream);
                 tokio::spawn(async move {
@@ -133,6 +135,7 @@ impl Tunnel {
                 });
                 continue;
             }
+
             let handshake = tokio::spawn(in_time(self.own().acceptor.accept(stream)));
             if opening.len() >= MOST_OPENING {
                 opening.retain(|handshake| !handshake.is_finished());
@@ -143,6 +146,7 @@ impl Tunnel {
                 oldest.abort();
             }
             opening.push_back(handshake.abort_handle());
+
             tokio::spawn(async move {
                 let carrying = async {
                     tunnel
@@ -182,6 +186,7 @@ impl Tunnel {
         if state.alpn_protocol() != Some(CARRY) {
             return Ok(in_time(tls.shutdown()).await?);
         }
+
         let peer = peer_of(state)?;
         let _room = (self.judge.seat(&peer.pass.name)?, self.place()?);
         let plain = Plain::new(self.connect().await?);
@@ -199,6 +204,7 @@ impl Tunnel {
         // The program behind `plain` sees only `via`, so this line alone ties its log to a peer.
         let (key, via) = (peer.key.keyid(), plain.0.local_addr()?);
         tracing::info!(peer = %peer.pass.name, key, %from, %via, "carrying a connection");
+
         tokio::select! {
             biased;
             refusal = self.judge.dismissal(peer) => return Err(refusal.into()),
@@ -215,7 +221,7 @@ impl Tunnel {
 
     async fn dial(&self, protocol: &[u8]) -> Result<TlsStream<TcpStream>, Trouble> {
         let (stream, own) = (self.connect().await?, self.own());
-        // rustls wants a name, and the judge does not look at it.
+        // rustls needs a server name, which the verifier ignores.
         let name = ServerName::from(stream.peer_addr()?.ip());
         Ok(in_time(
             own.connector
@@ -238,12 +244,12 @@ struct Plain(TcpStream);
 
 impl Plain {
     fn new(stream: TcpStream) -> Self {
-        // It fails only for a connection that is closed already.
+        // This fails only for a connection that is closed already.
         let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
         Self(stream)
     }
 
-    /// After a clean end in both directions. The system still delivers what is on its way.
+    /// Closes without a reset, after a clean end in both directions. The system still delivers what is on its way.
     fn close(self) -> io::Result<()> {
         Ok(sockopt::set_socket_linger(&self.0, None)?)
     }
@@ -258,7 +264,7 @@ fn peer_of(state: &CommonState) -> Result<Claim, Refusal> {
     )
 }
 
-/// It fails only for a connection that is closed already.
+/// Sets no-delay and keepalive. Errors are ignored, because they mean that the connection is closed already.
 fn tune(stream: &TcpStream) {
     let _ = (
         stream.set_nodelay(true),

@@ -1,4 +1,5 @@
-//! `mpin.wasm`: the curve, HPKE and the text reader for hosts that are not Rust.
+//! `mpin.wasm`: the curve, HPKE and the text reader for hosts that are not Rust. The Python and JavaScript packages
+//! load it. This crate may use only `base`, `mpin` and `page`.
 //!
 //! The module imports nothing, so every host loads the same file without glue code. A call takes three steps:
 //!

@@ -1,4 +1,5 @@
-//! The server's side of a login: the proof of `x`, and then the pairing. The host records a try between the two.
+//! The server's side of a login: the proof of `x`, and then the pairing. The host records a PIN attempt between the
+//! two.
 //!
 //! An answer is seven words: `IDENTITY DAY U Y V PROOF LOGIN`. Every login needs a permit and a proof.
 

@@ -41,12 +41,14 @@ pub(crate) fn answer(request: &[u8]) -> Outcome {
             let table = text::parse(&text::decode(&bytes(file)?)?, str::parse::<toml::Table>)?;
             Ok(serde_json::to_vec(&table)?.into())
         }
+
         ["recipient", seed] => Ok(recipient(seed)?.public().to_vec().into()),
         ["open", seed, info, enc, ciphertext] => {
             let opened =
                 recipient(seed)?.open(&bytes(enc)?, &bytes(info)?, &bytes(ciphertext)?, &[]);
             Ok(opened.ok_or("it is sealed to another key or for another request")?)
         }
+
         [
             "check-client-share",
             suite,
@@ -79,6 +81,7 @@ pub(crate) fn answer(request: &[u8]) -> Outcome {
             g2(share)?.verify(&commitment(pin)?)?;
             Ok(Bytes::default())
         }
+
         ["add-g1", encoding, points @ ..] => {
             let points = points
                 .iter()
@@ -101,14 +104,17 @@ pub(crate) fn answer(request: &[u8]) -> Outcome {
         ["interpolate-g2", encoding, rest @ ..] => {
             Ok(ServerShare::interpolate(&numbered(rest, g2)?)?.encode(encoding.parse()?))
         }
+
         ["check-group", threshold, whole, rest @ ..] => {
             let members = numbered(rest, commitment)?;
             check_group(threshold.parse()?, &commitment(whole)?, &members)?;
             Ok(Bytes::default())
         }
+
         ["check-answer", share, rest @ ..] => login::check_answer(share, rest),
         ["check-pin", share, rest @ ..] => login::check_pin(share, rest),
         ["device", json] => page::answer(&bytes(json)?).map_err(|error| error as _),
+
         _ => Err("unknown request, or the wrong number of words".into()),
     }
 }

@@ -43,7 +43,7 @@ pub(crate) fn check(bytes: &[u8]) -> Result<Envelope<'_>, NotCanonical> {
     check_and_see(bytes, |_, _| ())
 }
 
-/// Also passes each key of the object to the callback, with the position of its value.
+/// As [`check`], and also passes each key of the object to the callback, with the position of its value.
 pub(crate) fn check_and_see<'a>(
     bytes: &'a [u8],
     mut see: impl FnMut(&'a str, Range<usize>),
@@ -52,12 +52,14 @@ pub(crate) fn check_and_see<'a>(
         at: error.valid_up_to(),
         what: "not UTF-8",
     })?;
+
     let mut checker = Checker { text, bytes, at: 0 };
     let mut envelope = Envelope::of(text);
     checker.object(0, |key, at| {
         envelope.set(Field::named(key), at.clone());
         see(key, at);
     })?;
+
     match checker.at == bytes.len() {
         true => Ok(envelope),
         false => checker.refuse("unexpected data after the object"),
@@ -99,6 +101,7 @@ fn write_value(out: &mut Vec<u8>, value: &Value) -> Result<(), NotRepresentable>
 fn write_object(out: &mut Vec<u8>, fields: &Map<String, Value>) -> Result<(), NotRepresentable> {
     let mut sorted: Vec<_> = fields.iter().collect();
     sorted.sort_unstable_by_key(|(key, _)| key.as_bytes());
+
     out.push(b'{');
     for (position, (key, value)) in sorted.into_iter().enumerate() {
         if !key.bytes().all(is_key_byte) {
@@ -162,6 +165,7 @@ impl<'a> Checker<'a> {
         if self.take_if(b'}') {
             return Ok(());
         }
+
         let mut last: Option<&str> = None;
         loop {
             let key = self.key()?;
@@ -169,10 +173,12 @@ impl<'a> Checker<'a> {
                 return self.refuse("keys are not in ascending order");
             }
             last = Some(key);
+
             self.take(b':', "expected a colon")?;
             let start = self.at;
             self.value(depth + 1)?;
             field(key, start..self.at);
+
             if self.take_if(b'}') {
                 return Ok(());
             }
@@ -185,6 +191,7 @@ impl<'a> Checker<'a> {
         if self.take_if(b']') {
             return Ok(());
         }
+
         loop {
             self.value(depth + 1)?;
             if self.take_if(b']') {
@@ -262,6 +269,7 @@ impl<'a> Checker<'a> {
             }
             _ => return self.refuse("not the canonical spelling of an escape"),
         };
+
         self.at += length;
         Ok(())
     }
@@ -276,6 +284,7 @@ impl<'a> Checker<'a> {
                 .saturating_add(u64::from(digit - b'0'));
             self.at += 1;
         }
+
         let digits = &self.bytes[start..self.at];
         let plain = match digits {
             [] => false,
@@ -283,6 +292,7 @@ impl<'a> Checker<'a> {
             [b'0', ..] => false,
             _ => magnitude <= MAX_INTEGER,
         };
+
         match plain {
             true => Ok(()),
             false => self.refuse("not an integer below 2^53 in its shortest form"),
@@ -297,6 +307,7 @@ pub(crate) fn plain_bytes(bytes: &[u8]) -> usize {
     const TOPS: u64 = u64::from_ne_bytes([0x80; 8]);
     // The lowest marked byte really is below `limit`. Higher marks may be false positives.
     let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word & TOPS;
+
     let (words, _) = bytes.as_chunks::<8>();
     for (number, word) in words.iter().enumerate() {
         let word = u64::from_le_bytes(*word);
@@ -307,6 +318,7 @@ pub(crate) fn plain_bytes(bytes: &[u8]) -> usize {
             return 8 * number + special.trailing_zeros() as usize / 8;
         }
     }
+
     8 * words.len()
 }
 

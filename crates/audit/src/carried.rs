@@ -49,10 +49,12 @@ impl Carried {
         if entry.index == 0 && entry.event == "restored" && entry.registry().is_some() {
             self.begun_anew = Some(entry.time);
         }
+
         let stricter = entry.event == "anchor-added";
         if !NOTED.contains(&entry.event) || !(weight.is_signed() || stricter) {
             return;
         }
+
         match entry.event() {
             Ok(Event::AnchorAdded { directory }) => self.anchors.push(directory),
             Ok(Event::Drill {
@@ -110,10 +112,12 @@ impl Carried {
         let mut anchors = self.anchors;
         anchors.sort();
         anchors.dedup();
+
         let destroyed = self.destroyed.into_iter();
         let destroyed = destroyed.map(|((hsm, key), reason)| DestroyedKey { hsm, key, reason });
         let gone = self.gone.into_iter();
         let gone = gone.map(|(hsm, key)| GoneKey { hsm, key });
+
         let begun = self.changes.begun();
         let LoggedRegistry {
             generation,
@@ -122,6 +126,7 @@ impl Carried {
             manifest,
             ..
         } = self.changes.known();
+
         Event::ShardOpened {
             checkpoint: checkpoint.note().to_owned(),
             anchors,

@@ -28,6 +28,7 @@ impl Checkpoint {
                 expected: key.origin().to_string(),
             });
         }
+
         let head = parse_body(key.open(note)?).ok_or(CheckpointFault::Body)?;
         Ok(Self {
             head,
@@ -59,7 +60,7 @@ impl Checkpoint {
         unchecked_head(note)
     }
 
-    /// Signs a tree head and checks the signature against the public key.
+    /// Builds a checkpoint from a tree head and its signature, which it checks against the public key.
     pub(crate) fn seal(
         head: TreeHead,
         key: &VerifierKey,

@@ -44,7 +44,8 @@ impl ClockWatch {
         }
     }
 
-    /// Another thread may have accepted a step since this reading, which would then look like a step back.
+    /// Whether a step was accepted after `reading` was taken. Another thread may have done so, and `reading` would then
+    /// look like a step back.
     pub(crate) fn has_seen_later(&self, reading: Reading) -> bool {
         self.base.monotonic_millis > reading.monotonic_millis
     }
@@ -62,6 +63,7 @@ impl ClockWatch {
                 expected,
             })
         };
+
         let elapsed = now.saturating_sub(self.base.monotonic_millis);
         let expected = self.base.wall.unix_millis().saturating_add(elapsed);
         let step = wall.unix_millis().abs_diff(expected);
@@ -75,10 +77,12 @@ impl ClockWatch {
                     Timestamp::from_unix_millis(expected),
                 );
             }
+
             tracing::info!(millis = step, "accepted a small clock step");
             self.steps.push_back((now, step));
             self.base = reading;
         }
+
         self.floor.take_if(|floor| *floor <= wall);
         fault(ClockFaultKind::Behind, self.floor?)
     }

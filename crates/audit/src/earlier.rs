@@ -18,10 +18,12 @@ impl Log {
     /// As [`Log::open`], for the shards.
     pub fn read_back(&self, mut visit: impl FnMut(&Entry<'_>, Weight)) -> Result<(), OpenError> {
         visit_earlier(&self.directory, None, &mut visit)?;
+
         let outline = Shard::open(&self.directory).and_then(Shard::outline);
         let weights = outline
             .map_err(OpenError::at)?
             .weights(self.signed_at_start);
+
         let mut reader = LogReader::of_journal(&self.directory).map_err(OpenError::at)?;
         let read = pipeline::each(&mut reader, |leaf| {
             visit(&leaf.entry, weights.of(leaf.entry.index));
@@ -42,6 +44,7 @@ pub(crate) fn visit_earlier(
     let mut shards = shards::find(directory, &[]).map_err(OpenError::at)?;
     let open = shards.len() - 1;
     let (path, before) = (shards[open].path(), shards[open].before.clone());
+
     let mut from = open;
     loop {
         let shard = &shards[from];
@@ -60,24 +63,29 @@ pub(crate) fn visit_earlier(
             }
         };
     }
+
     if from == open {
         return Ok(());
     }
+
     shards.truncate(open);
     shards.drain(..from);
     let mut tree = shards[0].before.clone();
+
     let again = shards.iter().map(|shard| Shard::open(&shard.directory));
     let again = again.collect::<Result<_, _>>().map_err(OpenError::at)?;
     let mut outline = LogReader::of(again).map_err(OpenError::at)?;
     let outline = Outline::read(|block| outline.fill(block)).map_err(OpenError::at)?;
     // Each shard was closed with a checkpoint that covers its last entry.
     let weights = outline.weights(before.size());
+
     let mut reader = LogReader::of(shards).map_err(OpenError::at)?;
     pipeline::each::<OpenError>(&mut reader, |leaf| {
         tree.push_leaf(leaf.hash);
         visit(&leaf.entry, weights.of(leaf.entry.index));
         Ok(())
     })?;
+
     expect_continued(&tree, &before, path)
 }
 
@@ -133,7 +141,7 @@ fn heads_from_journals(
         Ok(())
     })?;
 
-    // This also vouches for the oldest journal's header, against which the tiles were checked.
+    // This also authenticates the oldest journal's header, against which the tiles were checked.
     expect_continued(&tree, before, directory.join(JOURNAL))?;
     Ok(heads)
 }
@@ -147,9 +155,11 @@ fn heads_from_tiles(
     if sizes.iter().all(|size| *size >= before.size()) {
         return Ok(Vec::new());
     }
+
     let (mut tree, mut heads) = (Tree::default(), Vec::new());
     let mut tiles = TileReader::new(directory, before.size());
     tiles.check(before).map_err(OpenError::Tiles)?;
+
     loop {
         if sizes.contains(&tree.size()) {
             heads.push(tree.head());
@@ -159,6 +169,7 @@ fn heads_from_tiles(
         }
         tree.push_leaf(tiles.leaf(tree.size()).map_err(OpenError::Tiles)?);
     }
+
     match tree == *before {
         true => Ok(heads),
         false => Err(OpenError::Tiles(TileError::Differ {

@@ -98,8 +98,8 @@ impl<'a> Entry<'a> {
         })
     }
 
-    /// The nonce that the entry's signed request used up. A refused ticket is not used up: it yielded nothing, and a
-    /// thief may have sent it. It stays valid for the request it was made for.
+    /// The nonce that the entry's signed request used up. A refused ticket is not used up: it yielded nothing, and an
+    /// attacker may have sent it. The ticket stays valid for the request that it was created for.
     pub fn nonce(&self) -> Option<BurntNonce> {
         self.nonce_since(0)
     }
@@ -112,6 +112,7 @@ impl<'a> Entry<'a> {
         if expires < since || is_refused_ticket {
             return None;
         }
+
         let text = |field: Option<&str>| serde_json::from_str(field?).ok();
         Some(BurntNonce {
             keyid: text(self.envelope.get(Field::KeyId))?,
@@ -167,6 +168,7 @@ impl Draft {
     /// Serialises an event, unless a reader would reject the resulting entry.
     pub(crate) fn of(event: &Event) -> Result<Self, NotRepresentable> {
         let text = issuance::write(event).map_or_else(|| write_any(event), Ok)?;
+
         let (mut index, mut time, mut takes_wall) = (0..0, 0..0, true);
         canonical::check_and_see(&text, |key, at| match key {
             "index" => index = at,
@@ -174,6 +176,7 @@ impl Draft {
             _ => takes_wall &= key < "wall",
         })
         .map_err(|_| NotRepresentable)?;
+
         Ok(Self {
             text,
             index,
@@ -200,10 +203,12 @@ impl Draft {
         bytes.extend_from_slice(&self.text[self.index.end..self.time.start]);
         write!(bytes, "\"{time}\"").expect(TO_MEMORY);
         bytes.extend_from_slice(&self.text[self.time.end..]);
+
         if let Some(wall) = wall.filter(|_| self.takes_wall) {
             bytes.pop();
             write!(bytes, ",\"wall\":\"{wall}\"}}").expect(TO_MEMORY);
         }
+
         match bytes.len() {
             0..=MAX_ENTRY_BYTES => Ok(bytes),
             length => Err(TooLong(length)),
@@ -216,12 +221,14 @@ pub(crate) fn write_any(event: &Event) -> Result<Vec<u8>, NotRepresentable> {
     let Ok(Value::Object(mut fields)) = serde_json::to_value(event) else {
         return Err(NotRepresentable);
     };
+
     for (name, value) in [("v", VERSION), ("index", 0), ("time", 0)] {
         // Refuse an event that would lose a field of its own.
         if fields.insert(name.to_owned(), value.into()).is_some() {
             return Err(NotRepresentable);
         }
     }
+
     canonical::write(&fields)
 }
 
@@ -268,7 +275,7 @@ impl Detached {
         }
     }
 
-    /// The entry again. `bytes` must be the ones that were checked.
+    /// Rebuilds the entry. `bytes` must be the ones that were checked.
     pub(crate) fn with<'a>(&self, bytes: &'a [u8]) -> Entry<'a> {
         const CHECKED: &str = "the entry was checked";
         let envelope = Envelope {
@@ -302,6 +309,7 @@ fn head(envelope: Envelope<'_>) -> Result<Head<'_>, EntryFault> {
     if envelope.get(Field::Version) != Some("1") {
         return Err(EntryFault::Version);
     }
+
     let index = envelope
         .get(Field::Index)
         .and_then(|text| text.parse().ok())
@@ -317,6 +325,7 @@ fn head(envelope: Envelope<'_>) -> Result<Head<'_>, EntryFault> {
                     .all(|byte| byte.is_ascii_lowercase() || byte == b'-')
         })
         .ok_or(EntryFault::Event)?;
+
     Ok(Head {
         index,
         time,
@@ -400,7 +409,7 @@ impl Field {
 /// Start and end of each [`Field`]'s value. A missing field ends at 0.
 type Spans = [(u32, u32); 17];
 
-/// An entry's text, and where these fields are in it.
+/// An entry's text, with the position of each [`Field`] in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Envelope<'a> {
     text: &'a str,

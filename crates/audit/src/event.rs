@@ -190,13 +190,13 @@ pub enum Event {
         alg: String,
         /// The key's roles, sorted.
         roles: Vec<String>,
-        /// SHA-256 of the order that registered the key. Absent for a customer's initial keys.
+        /// SHA-256 of the key request that registered the key. Absent for a customer's initial keys.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         order: Option<Hash>,
-        /// The id of the customer's key that signed the order.
+        /// The id of the customer's key that signed the key request.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         signed_by: Option<String>,
-        /// The order's approvers, if none of the customer's keys signed it.
+        /// The key request's approvers, if none of the customer's keys signed it.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         approved_by: Vec<String>,
         /// When the key becomes valid, in Unix seconds.
@@ -257,7 +257,7 @@ pub enum Event {
         /// Why the key was created: `rotated` or `split`. Absent for a customer's first key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
-        /// The split that this key is a part from.
+        /// The split that produced this key, if the key is a threshold share.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         split: Option<Hash>,
     },
@@ -273,16 +273,16 @@ pub enum Event {
         /// `split` if a finished split wiped it. Absent if an operator did.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
-        /// That split.
+        /// The split that wiped the key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         split: Option<Hash>,
     },
     /// An operator joined a customer's split.
     SplitJoined {
         customer: String,
-        /// SHA-256 of the order.
+        /// SHA-256 of the split order.
         split: Hash,
-        /// The order.
+        /// The split order: the customer's description of the split.
         order: Value,
         /// The operator's names for the order's members.
         members: Vec<String>,
@@ -317,15 +317,15 @@ pub enum Event {
         split: Hash,
         /// The version of the key.
         key: String,
-        /// The hash of the openings that the values are sealed to.
+        /// The hash of the openings to which the dealt values are encrypted.
         openings: Hash,
     },
-    /// Every member of a split has kept its part, so the keys before it were wiped here.
+    /// Every member of a split has stored its threshold share, so this D-TA wiped the keys from before the split.
     SplitFinished {
         #[serde(flatten)]
         change: CustomerChange,
         split: Hash,
-        /// The version of this D-TA's part.
+        /// The version of this D-TA's threshold share.
         key: String,
         /// The wiped keys. A `master-key-retired` follows for each.
         wiped: Vec<String>,
@@ -341,7 +341,7 @@ pub enum Event {
         #[serde(flatten)]
         operator: Operator,
     },
-    /// A drill tested whether a set can open a backup.
+    /// A drill tested whether a set can decrypt a backup.
     Drill {
         /// The kind of set: `unlock` or `domain`.
         kind: String,
@@ -351,7 +351,7 @@ pub enum Event {
         backup: Hash,
         /// Who took part.
         holders: Vec<Participant>,
-        /// How many master keys were opened and compared with their commitments.
+        /// How many master keys were decrypted and compared with their commitments.
         keys: u64,
         /// `good` or `failed`.
         outcome: String,
@@ -426,14 +426,14 @@ pub enum Event {
         slot: u8,
         holder: String,
     },
-    /// A new holder whose key needs an age plugin signed a one-time key. The holder's shares are sealed to it.
+    /// A new holder whose key needs an age plugin signed a one-time key. The holder's shares are encrypted to it.
     ReshareKey {
         session: String,
         holder: String,
         /// The key, as an age recipient.
         recipient: String,
     },
-    /// A new holder opened the new share and confirmed it.
+    /// A new holder decrypted the new share and confirmed it.
     ReshareConfirmed {
         session: String,
         /// The holder's slot in the new set.
@@ -678,7 +678,7 @@ pub enum Event {
         /// The log key's check value at the last unlock.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         log_key_check: Option<Hash>,
-        /// The transcript of the latest founding, recovery or reshare ceremony.
+        /// The transcript of the latest ceremony: the initial one, a recovery or a reshare.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transcript: Option<Hash>,
     },

@@ -1,4 +1,4 @@
-//! Reads a running log for outsiders: consistency proofs, and stretches of entries.
+//! Reads a running log for the public API: consistency proofs, and ranges of entries.
 //!
 //! Both read only tiles, so they never wait for the writer. Tiles are derived files that anybody with the disk can change,
 //! so nothing is handed out that does not lead to the checkpoint's root.
@@ -57,6 +57,7 @@ impl Excerpt<'_> {
             0 => TreeHead::of_nothing().root,
             _ => self.tiles.root(0, size)?.into(),
         };
+
         let hashes = merkle::consistency(&mut self.tiles, size, head.size)?;
         match head.extends(TreeHead { size, root }, &hashes) {
             true => Ok(Some((root, hashes))),
@@ -64,8 +65,8 @@ impl Excerpt<'_> {
         }
     }
 
-    /// Visits the entries of `range` that the checkpoint covers, until `visit` breaks after one of them. It begins no
-    /// further bundle once it has read `most_bytes`.
+    /// Visits the entries of `range` that the checkpoint covers, until `visit` breaks after one of them. Starts no
+    /// further bundle after `max_bytes` have been read.
     pub fn read(
         &mut self,
         range: Range<u64>,
@@ -75,6 +76,7 @@ impl Excerpt<'_> {
         let head = self.checkpoint.head();
         let (mut next, end) = (range.start, range.end.min(head.size));
         let (mut shapes, mut bytes_read) = (Shapes::default(), 0);
+
         while next < end && bytes_read < most_bytes {
             let (path, bundle) = match self.tiles.bundle(next) {
                 Err(missing @ TileError::Missing { .. }) if next == range.start => {
@@ -84,12 +86,14 @@ impl Excerpt<'_> {
                 bundle => bundle?,
             };
             bytes_read += bundle.len();
-            // One leaf's proof is made of all other hashes in its tile, so it vouches for them too.
+
+            // One leaf's proof is built from all the other hashes in its tile, so it authenticates them too.
             let (leaf, first) = (self.tiles.leaf(next)?, next / WIDTH * WIDTH);
             let proof = merkle::inclusion(&mut self.tiles, next, head.size)?;
             if merkle::root_of_inclusion(leaf, next, head.size, &proof) != Some(head.root) {
                 return Err(self.differs());
             }
+
             let mut all = entries(&bundle).skip((next - first) as usize);
             while next < end.min(first + WIDTH) {
                 let wrong = || TileError::Entry {
@@ -100,6 +104,7 @@ impl Excerpt<'_> {
                 if leaf_hash(bytes) != self.tiles.root(next, next + 1)? {
                     return Err(wrong());
                 }
+
                 let entry = decode_next(bytes, &mut shapes).map_err(|_| wrong())?;
                 next += 1;
                 if visit(&entry.at(0)).is_break() {
@@ -107,6 +112,7 @@ impl Excerpt<'_> {
                 }
             }
         }
+
         Ok(Read::Until(next))
     }
 

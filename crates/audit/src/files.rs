@@ -46,6 +46,7 @@ pub fn shown(path: &Path) -> String {
             char::REPLACEMENT_CHARACTER
         }
     };
+
     path.display().to_string().chars().map(shown).collect()
 }
 
@@ -67,6 +68,7 @@ pub fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
         BufReader::new(raw::open_regular(whole)?),
     );
     let (mut one, mut other) = (vec![0; 1 << 16], vec![0; 1 << 16]);
+
     loop {
         let count = part.read(&mut one)?;
         if count == 0 {
@@ -89,6 +91,7 @@ pub(crate) fn fill_reserve(path: &Path, bytes: u64) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(is_whole) {
         return Ok(());
     }
+
     // Recreate the file, so as not to follow a link that somebody planted.
     raw::remove_if_there(path)?;
     let mut file = raw::create_private(path)?;
@@ -124,7 +127,7 @@ impl CheckpointFiles {
     }
 
     /// Writes a new checkpoint to every location. Replaces the copy in the anchor directory only if it is the one that
-    /// this log last wrote. `turn_to` learns of each file before it is touched, because its disk may hang.
+    /// this log last wrote. Calls `before_access` with each file before touching it, because that file's disk may hang.
     pub(crate) fn store(
         &mut self,
         checkpoint: &Checkpoint,
@@ -134,6 +137,7 @@ impl CheckpointFiles {
             let path = path.to_owned();
             |source| CheckpointError::Write { path, source }
         };
+
         if let Some(anchor) = &self.anchor {
             turn_to(&anchor.path);
             let found = read_if_there(&anchor.path).map_err(failed(&anchor.path))?;
@@ -147,15 +151,18 @@ impl CheckpointFiles {
                 });
             }
         }
+
         let note = checkpoint.note();
         turn_to(&self.own);
         write_atomically(&self.own, note.as_bytes()).map_err(failed(&self.own))?;
+
         if let Some(anchor) = &mut self.anchor {
             turn_to(&anchor.path);
             anchor.tried = Some(note.to_owned());
             write_atomically(&anchor.path, note.as_bytes()).map_err(failed(&anchor.path))?;
             note.clone_into(&mut anchor.content);
         }
+
         Ok(())
     }
 }

@@ -38,6 +38,7 @@ pub(crate) fn file_header(origin: &str, before: &Tree) -> Vec<u8> {
         0 => FIRST_SHARD,
         _ => LATER_SHARD,
     };
+
     header.extend_from_slice(FILE_MAGIC);
     header.extend_from_slice(&version.to_be_bytes());
     header.extend_from_slice(&length.to_be_bytes());
@@ -46,6 +47,7 @@ pub(crate) fn file_header(origin: &str, before: &Tree) -> Vec<u8> {
         header.extend_from_slice(&before.size().to_be_bytes());
         header.extend_from_slice(before.peaks().as_flattened());
     }
+
     header.extend_from_slice(&crc32c::crc32c(&header).to_be_bytes());
     header
 }
@@ -78,6 +80,7 @@ fn parse_after_version<'a>(bytes: &[u8], rest: &'a [u8], is_first: bool) -> Opti
         return None;
     }
     let (origin, mut rest) = rest.split_at_checked(length)?;
+
     let mut before = Tree::default();
     if !is_first {
         let (first, after) = rest.split_first_chunk()?;
@@ -88,11 +91,13 @@ fn parse_after_version<'a>(bytes: &[u8], rest: &'a [u8], is_first: bool) -> Opti
         before = Tree::resume(first, peaks.to_vec()).filter(|tree| tree.size() > 0)?;
         rest = after;
     }
+
     let end = bytes.len() - rest.len();
     let checksum = rest.first_chunk()?;
     if crc32c::crc32c(&bytes[..end]).to_be_bytes() != *checksum {
         return None;
     }
+
     Some(FileHeader {
         origin: std::str::from_utf8(origin).ok()?,
         before,
@@ -143,16 +148,19 @@ impl RecordHead {
         if !bytes.starts_with(RECORD_MAGIC) {
             return Err(FrameFault::Magic);
         }
+
         let word = |at: usize| [bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]];
         let length = u32::from_be_bytes(word(4)) as usize;
         if length == 0 || length > MAX_ENTRY_BYTES {
             return Err(FrameFault::Length(length));
         }
+
         let synced =
             u64::from(u32::from_be_bytes(word(8))) << 32 | u64::from(u32::from_be_bytes(word(12)));
         if synced > offset {
             return Err(FrameFault::Synced);
         }
+
         let covered = crc32c::crc32c(&bytes[..16]);
         Ok(Self {
             length,

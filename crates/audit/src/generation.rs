@@ -85,6 +85,7 @@ impl LastChange {
             }
             return;
         }
+
         // A `start` entry's generation is unverified: a sealed authority lacks the key to check the registry's MACs.
         let Some(generation) = entry.generation().filter(|_| entry.event != "start") else {
             return;
@@ -93,6 +94,7 @@ impl LastChange {
         if !weight.is_signed() {
             return;
         }
+
         // A restore may go back to an earlier generation, losing later changes. Opening fails unless a checkpoint
         // covers this entry.
         if entry.event == "restored" {
@@ -105,11 +107,13 @@ impl LastChange {
             };
             return;
         }
+
         // Once the log records roots, only an entry with a root advances the registry.
         let root = entry.registry();
         if (root.is_some() || self.root.is_none()) && self.signed.note(entry.event, generation) {
             self.root = root;
         }
+
         if self.root.is_none()
             || !["unlocked", "reshared", "hsm-added", "hsm-removed"].contains(&entry.event)
         {

@@ -59,6 +59,7 @@ pub(crate) fn write(event: &Event) -> Option<Vec<u8>> {
         },
         _ => return None,
     };
+
     let mut text = Vec::with_capacity(512);
     serde_json::to_writer(&mut text, &members).ok()?;
     Some(text)

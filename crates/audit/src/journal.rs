@@ -59,13 +59,14 @@ impl Journal {
     /// Preallocates space. Otherwise a full disk might show up only at the sync, and a failed sync leaves the file's
     /// contents unknown.
     pub(crate) fn claim(&mut self, bytes: u64) -> io::Result<()> {
-        // Elsewhere, `fallocate` would also lengthen the journal.
+        // On other systems, `fallocate` would also lengthen the journal.
         #[cfg(target_os = "linux")]
         if let Err(error @ (Errno::NOSPC | Errno::DQUOT)) =
             rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, self.length, bytes)
         {
             return Err(error.into());
         }
+
         // Some file systems cannot preallocate. Any other problem shows up at the write.
         self.claimed = self.length + bytes;
         Ok(())
@@ -87,7 +88,7 @@ impl Journal {
             .is_ok_and(|found| identity(&found) == self.identity && found.len() >= self.length)
     }
 
-    /// A file that was emptied just before a write regains its length, but begins with a hole.
+    /// Whether the file was emptied just before a write. Such a file regains its length, but begins with a hole.
     pub(crate) fn was_emptied(&self) -> bool {
         let mut first = [0];
         self.file.read_at(&mut first, 0).is_ok() && first == [0]
@@ -99,6 +100,7 @@ impl Journal {
         if self.rescue_tried || !self.file.metadata().is_ok_and(is_nameless) {
             return;
         }
+
         self.rescue_tried = true;
         let path = self.path.with_file_name(RESCUED);
         match self.copy_to(&path) {
@@ -120,9 +122,11 @@ impl Journal {
             .create_new(true)
             .mode(0o600)
             .open(&draft)?;
+
         (&self.file).rewind()?;
         io::copy(&mut (&self.file).take(self.length), &mut copy)?;
         copy.sync_all()?;
+
         fs::rename(draft, path)?;
         raw::sync_parent(path)
     }
@@ -136,6 +140,7 @@ impl Journal {
         if found.len() != self.length || self.refused == stamp {
             return false;
         }
+
         let taken = self.reopen(&found, tree);
         if let Err(error) = &taken {
             tracing::warn!(%error, "rejected the file at the journal's path");
@@ -153,6 +158,7 @@ impl Journal {
             .map_or(&self.file, |copy| copy.file())
             .try_clone()?;
         file.rewind()?;
+
         let mut reader = JournalReader::new(self.path.clone(), file.try_clone()?)?;
         let mut read = reader.before().clone();
         while let Step::Entry(entry) = reader.step()? {
@@ -161,8 +167,10 @@ impl Journal {
         if read != *tree {
             return Err("it contains different entries".into());
         }
+
         file.sync_all()?;
         raw::sync_parent(&self.path)?;
+
         self.identity = identity(&file.metadata()?);
         if let Some(copy) = copy {
             self.file = copy.keep();

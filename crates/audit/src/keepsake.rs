@@ -66,6 +66,7 @@ impl Log {
         let Some(kept) = self.kept_head(value, key) else {
             return Ok(());
         };
+
         let (path, size) = (PathBuf::from("the checkpoint on the HSM"), kept.size);
         let found = self.tree_head().size;
         if size > found {
@@ -75,6 +76,7 @@ impl Log {
                 signed: size,
             });
         }
+
         match self.known_head_at(size)? {
             found if found == kept => Ok(()),
             found if found.size < size => Err(OpenError::Shorter {
@@ -91,7 +93,7 @@ impl Log {
         }
     }
 
-    /// `None` for a value that is not about this log or a later one.
+    /// The tree head in an HSM checkpoint. `None` for a value that is not about this log or a later one.
     fn kept_head(&self, value: &[u8], key: &VerifierKey) -> Option<TreeHead> {
         let kept: Keepsake = serde_json::from_slice(value).ok()?;
         let checkpoint = Checkpoint::open(&kept.checkpoint, key).ok()?;
@@ -137,6 +139,7 @@ impl Log {
         if let Some(head) = earlier_heads(&self.directory, &tree, &[size])?.pop() {
             return Ok(head);
         }
+
         let mut reader = shard.read().map_err(OpenError::at)?;
         while tree.size() < size {
             match reader.step().map_err(OpenError::read(&path))? {
@@ -145,6 +148,7 @@ impl Log {
                 Step::End => break,
             };
         }
+
         Ok(tree.head())
     }
 }

@@ -85,6 +85,7 @@ impl Latch {
             let Some(text) = files::read_if_there(path).map_err(OpenError::io(path))? else {
                 continue;
             };
+
             // The file's existence sets the latch, whatever it contains.
             let latch = serde_json::from_str(&text).unwrap_or_else(|_| Self {
                 operation: "writing".to_owned(),
@@ -92,6 +93,7 @@ impl Latch {
                 error: "unknown".to_owned(),
                 failed: Timestamp::from_unix_millis(0),
             });
+
             // This text is shown on a terminal, and logged when the latch is cleared.
             let plain = |text: &str| {
                 let text = text.chars().take(MOST_TEXT);
@@ -129,6 +131,7 @@ impl Log {
         let Some((_, latch)) = Latch::read(&paths)? else {
             return Ok(None);
         };
+
         let (log, _) = Self::open_latched(directory, key, options)?;
         let Latch {
             operation,
@@ -144,9 +147,11 @@ impl Log {
             operator,
         })
         .map_err(OpenError::Append)?;
+
         // The disk may have damaged tiles too. Wait until they are repaired from the journal.
         log.wait_for_tiles(TILES_WAIT);
         drop(log);
+
         for path in &paths {
             match fs::remove_file(path).and_then(|()| raw::sync_parent(path)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -155,6 +160,7 @@ impl Log {
                 _ => {}
             }
         }
+
         Ok(Some(latch))
     }
 }

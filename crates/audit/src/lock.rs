@@ -9,7 +9,7 @@ use rustix::fs::{FlockOperation, OFlags};
 
 use crate::OpenError;
 
-/// The locked journal. Dropping it releases the lock, unless it is [kept](Self::keep).
+/// The locked journal. Dropping it releases the lock, but [`Self::keep`] does not.
 pub struct Locked(Option<File>);
 
 impl Locked {
@@ -49,6 +49,7 @@ pub fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
         }
         Err(error) => return Err(OpenError::io(path)(error)),
     };
+
     let in_use = || OpenError::InUse {
         path: path.to_owned(),
     };
@@ -57,6 +58,7 @@ pub fn lock_journal(path: &Path) -> Result<Locked, OpenError> {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(in_use()),
         Err(error) => return Err(OpenError::io(path)(error)),
     }
+
     let journal = Locked(Some(journal));
     match is_at(journal.file(), path) {
         Ok(true) => Ok(journal),

@@ -196,7 +196,7 @@ pub(crate) struct Latest {
     pub(crate) checkpoint: Checkpoint,
     pub(crate) tried: Option<Instant>,
     pub(crate) kept: Instant,
-    /// See [`Log::unstored`].
+    /// See [`Log::pending_checkpoint_path`].
     pub(crate) unstored: Option<PathBuf>,
 }
 
@@ -213,8 +213,8 @@ impl Log {
         self.append_among(event, false, PATIENCE)
     }
 
-    /// As [`Log::append`]. With `more_follow`, the entry waits for the next one, so that both share a sync. It
-    /// waits no longer than `patience` for that, whatever later entries say.
+    /// As [`Log::append`]. With `more_follow`, the entry waits for the next one, so that both share a sync. It waits no
+    /// longer than `max_delay` for that, whatever later entries ask for.
     pub fn append_among(
         &self,
         event: Event,
@@ -227,10 +227,12 @@ impl Log {
         } else {
             Then::Unknown
         };
+
         let queued = self
             .shared
             .push(&event, Answer::Future(sender), then, patience);
         let after = self.max_wait;
+
         async move {
             queued?;
             match tokio::time::timeout(after, answer).await {
@@ -344,6 +346,7 @@ impl Log {
         E: Into<Box<dyn Error + Send + Sync>>,
     {
         let is_covered = || lock(&self.latest).checkpoint.head().size >= size;
+
         while !is_covered() {
             match self.files.try_lock() {
                 Ok(_) if is_covered() => return Ok(()),
@@ -370,14 +373,17 @@ impl Log {
         E: Into<Box<dyn Error + Send + Sync>>,
     {
         self.name_unsigned().map_err(CheckpointError::Unnamed)?;
+
         let now = Instant::now();
         lock(&self.latest).tried = Some(now);
         let checkpoint = seal_checkpoint(self.tree_head(), &self.key, sign)
             .inspect_err(|_| lock(&self.latest).unstored = None)?;
+
         // Wait briefly, so that readers of the checkpoint find its tiles unless there is a large backlog.
         let size = checkpoint.head().size;
         self.tiler.want(size);
         self.tiler.wait(size, TILES_WAIT);
+
         self.store(files, &checkpoint).inspect_err(|error| {
             if let CheckpointError::Write { path, source } = error
                 && is_disk_full(source)
@@ -386,6 +392,7 @@ impl Log {
                 self.shared.inspect(Inspection::DiskFull);
             }
         })?;
+
         self.set_latest(&checkpoint, now);
         Ok(checkpoint)
     }
@@ -402,8 +409,8 @@ impl Log {
         Ok(())
     }
 
-    /// The file at which the newest signed checkpoint waits, or has failed. While there is one, a missing checkpoint
-    /// is the fault of that file's disk, not of the signer.
+    /// The file to which the newest signed checkpoint is still being written, or could not be written. While there is
+    /// such a file, a missing checkpoint is caused by that file's disk, and not by the signer.
     pub fn unstored(&self) -> Option<PathBuf> {
         lock(&self.latest).unstored.clone()
     }
@@ -413,6 +420,7 @@ impl Log {
         let mut latest = lock(&self.latest);
         (latest.checkpoint, latest.kept) = (checkpoint.clone(), signed_at);
         drop(latest);
+
         let mut committed = self.shared.committed();
         let all_signed = committed.tree.size() == checkpoint.head().size;
         committed.unsigned_since = (!all_signed).then_some(signed_at);
@@ -469,11 +477,13 @@ impl Log {
         let (reading, Some(ClockFault { expected, .. })) = self.shared.read_clock() else {
             return Ok(None);
         };
+
         self.append_blocking(Event::ClockConfirmed {
             wall: reading.wall,
             expected,
             operator,
         })?;
+
         self.shared.believe_clock(reading);
         Ok(Some(expected))
     }
@@ -630,6 +640,7 @@ impl Log {
         let committed = self.shared.committed();
         let (first, bytes) = (committed.shard_began, committed.length);
         drop(committed);
+
         // Use the wall clock, because the log's time may be frozen in a future month.
         let now = self.clock.now().wall;
         base::sync::lock(&self.policy).is_due(
@@ -662,6 +673,8 @@ impl Log {
         self.name_unsigned().map_err(CheckpointError::Unnamed)?;
         let mut closing = Closing::read(&self.directory)?;
         clear(&self.directory, closing.first())?;
+
+        // Pause the writer, so that the shard ends exactly at the checkpoint.
         let (ready, paused) = mpsc::sync_channel(1);
         let (answer, order) = mpsc::sync_channel(1);
         let gate = Arc::new(Gate::default());
@@ -672,6 +685,7 @@ impl Log {
         });
         let (tree, time) = paused.recv().map_err(|_| RotateError::NotNow)?;
         let stopped = Instant::now();
+
         let checkpoint = seal_checkpoint(tree.head(), &self.key, sign)?;
         // Readers get this checkpoint and need its tiles, even if a later step fails.
         self.tiler.want(tree.size());
@@ -679,14 +693,18 @@ impl Log {
         self.store(&mut kept, &checkpoint)?;
         // The writer may have timed out and resumed without this rotation.
         self.set_latest(&checkpoint, stopped);
+
         closing.read_on()?;
         let shard = closing.keep(&self.directory, &checkpoint)?;
         let next = begin(&self.directory, closing, &tree, time, &checkpoint)?;
+
         if !gate.close() {
             // If this fails, the next rotation clears the leftovers.
             discard(&shard).map_err(RotateError::io(&shard))?;
             return Err(RotateError::TooSlow);
         }
+
+        // The rename commits the rotation.
         let journal = self.directory.join(JOURNAL);
         let renamed = fs::rename(self.directory.join(DRAFT), &journal);
         let durable = renamed.and_then(|()| raw::sync_parent(&journal));
@@ -695,10 +713,12 @@ impl Log {
             .as_ref()
             .err()
             .map(|error| io::Error::from(error.kind()));
+
         // The writer waits for the outcome, good or bad.
         let _ = answer.send(outcome);
         // The writer drops its end of the channel when it resumes.
         let _ = paused.recv();
+
         match failed {
             Some(source) => Err(RotateError::io(&journal)(source)),
             None => Ok(checkpoint),
@@ -726,6 +746,7 @@ impl Closing {
             JournalReader::new(path.clone(), file)
                 .map_err(|error| RotateError::Read(error.to_string()))
         };
+
         let mut outline = open()?;
         let outline = Outline::read(|block| outline.fill(block)).map_err(RotateError::io(&path))?;
         let mut closing = Self {
@@ -735,6 +756,7 @@ impl Closing {
             weights: outline.weights(u64::MAX),
             carried: Carried::default(),
         };
+
         // Entries being written right now are read once the writer has paused.
         closing
             .go_on()
@@ -749,6 +771,7 @@ impl Closing {
             .map_err(RotateError::io(&self.path))?;
         self.go_on()
             .map_err(|error| RotateError::Read(error.to_string()))?;
+
         match self.reader.is_at_end() {
             true => Ok(()),
             false => Err(RotateError::Read(
@@ -774,6 +797,7 @@ impl Closing {
         let place = shard_directory(directory, self.first());
         let draft = draft_of(&place);
         let folder = place.parent().expect("it lies in `shards`");
+
         let put = || {
             DirBuilder::new()
                 .recursive(true)
@@ -785,6 +809,7 @@ impl Closing {
             raw::sync_parent(&place)?;
             raw::sync_parent(folder)
         };
+
         put().map_err(RotateError::io(&place))?;
         Ok(place)
     }
@@ -804,6 +829,7 @@ fn clear(directory: &Path, first: u64) -> Result<(), RotateError> {
         if !is_ours {
             return Err(RotateError::Occupied { path: folder });
         }
+
         discard(&folder).map_err(RotateError::io(&folder))?;
     }
     Ok(())
@@ -839,16 +865,19 @@ fn begin(
     let entry = draft
         .and_then(|draft| draft.entry(before.size(), time).ok())
         .ok_or(RotateError::TooMuchToCarry)?;
+
     let mut bytes = frame::file_header(closing.reader.origin(), before);
     let synced = bytes.len() as u64;
     frame::push_record(&mut bytes, synced, &entry);
     let mut tree = before.clone();
     tree.push(&entry);
+
     let write = || {
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
+
         let mut journal = OpenOptions::new()
             .read(true)
             .write(true)
@@ -860,6 +889,7 @@ fn begin(
         journal.sync_all()?;
         Journal::new(directory, journal, bytes.len() as u64)
     };
+
     Ok(NextShard {
         journal: write().map_err(RotateError::io(&path))?,
 

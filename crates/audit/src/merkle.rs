@@ -21,6 +21,7 @@ pub fn inclusion(tiles: &mut TileReader, index: u64, size: u64) -> Result<Vec<Ha
         };
         proof.push(Hash::from(sibling));
     }
+
     proof.reverse();
     Ok(proof)
 }
@@ -31,6 +32,7 @@ pub fn consistency(tiles: &mut TileReader, old: u64, new: u64) -> Result<Vec<Has
     if old == 0 || old == new {
         return Ok(proof);
     }
+
     let (mut from, mut to) = (0, new);
     // The verifier already knows the old root, as long as nothing was cut off on the left.
     while old != to {
@@ -46,6 +48,7 @@ pub fn consistency(tiles: &mut TileReader, old: u64, new: u64) -> Result<Vec<Has
         };
         proof.push(Hash::from(sibling));
     }
+
     if from > 0 {
         proof.push(Hash::from(tiles.root(from, to)?));
     }
@@ -58,6 +61,7 @@ pub fn root_of_inclusion(leaf: [u8; 32], index: u64, size: u64, proof: &[Hash]) 
     if index >= size {
         return None;
     }
+
     let (mut at, mut last, mut root) = (index, size - 1, leaf);
     for Hash { 0: sibling } in proof {
         if last == 0 {
@@ -71,6 +75,7 @@ pub fn root_of_inclusion(leaf: [u8; 32], index: u64, size: u64, proof: &[Hash]) 
         }
         (at, last) = (at >> 1, last >> 1);
     }
+
     (last == 0).then(|| root.into())
 }
 
@@ -84,11 +89,13 @@ pub fn is_consistent(old: TreeHead, new: TreeHead, proof: &[Hash]) -> bool {
     if old.size > new.size {
         return false;
     }
+
     let known = old.size.is_power_of_two().then_some(old.root);
     let mut hashes = known.iter().chain(proof);
     let Some(Hash { 0: first }) = hashes.next() else {
         return false;
     };
+
     let (mut at, mut last) = (old.size - 1, new.size - 1);
     let below = at.trailing_ones();
     (at, last) = (at >> below, last >> below);
@@ -106,6 +113,7 @@ pub fn is_consistent(old: TreeHead, new: TreeHead, proof: &[Hash]) -> bool {
         }
         (at, last) = (at >> 1, last >> 1);
     }
+
     last == 0 && old.root == old_root.into() && new.root == new_root.into()
 }
 

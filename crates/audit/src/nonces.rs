@@ -60,7 +60,8 @@ impl RecentNonces {
         self.nonces.retain(|nonce| nonce.expires >= since);
     }
 
-    /// Goes by the earlier of clock and log, so that setting the clock back does not make burnt nonces usable.
+    /// The earliest expiry that still matters. It is based on the earlier of the clock and the log's time, so that
+    /// setting the clock back does not make burnt nonces usable.
     fn since(&self, last: Timestamp) -> u64 {
         let earlier = self.now.min(last).unix_seconds();
         earlier.saturating_sub(MARGIN_SECONDS)
@@ -87,6 +88,7 @@ impl Log {
                     burn(&nonce);
                 }
             }
+
             if began.unix_seconds() + MARGIN_SECONDS < since {
                 break;
             }

@@ -20,6 +20,7 @@ pub fn parts(note: &str) -> Result<(&str, Vec<SignatureLine<'_>>), NoteError> {
     if note.len() > MAX_NOTE_BYTES || note.chars().any(|c| c < ' ' && c != '\n') {
         return Err(NoteError::Form);
     }
+
     let blank = note.rfind("\n\n").ok_or(NoteError::Form)?;
     let (text, signatures) = (&note[..=blank], &note[blank + 2..]);
     let lines = signatures.strip_suffix('\n').ok_or(NoteError::Form)?;

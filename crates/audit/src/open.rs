@@ -92,6 +92,7 @@ impl Log {
             .mode(0o700)
             .create(directory)
             .map_err(OpenError::io(directory))?;
+
         let (journal, checkpoint) = (directory.join(JOURNAL), directory.join(CHECKPOINT));
         for path in [&journal, &checkpoint] {
             if path.try_exists().map_err(OpenError::io(path))? {
@@ -100,13 +101,16 @@ impl Log {
                 });
             }
         }
+
         let first = seal_checkpoint(Tree::default().head(), key, sign)
             .map_err(OpenError::FirstCheckpoint)?;
         files::write_atomically(&checkpoint, first.note().as_bytes())
             .map_err(OpenError::io(&checkpoint))?;
+
         let header = frame::file_header(key.origin().as_str(), &Tree::default());
         files::write_atomically(&journal, &header).map_err(OpenError::io(&journal))?;
         raw::sync_parent(directory).map_err(OpenError::io(directory))?;
+
         Self::open(directory, key, options).map(|(log, _)| log)
     }
 
@@ -155,6 +159,7 @@ impl Log {
         let path = directory.join(JOURNAL);
         let journal = lock_journal(&path)?;
         let mut kept = Kept::read(directory, key, &options)?;
+
         // A killed process may have left unsynced bytes. Make them durable before relying on them.
         if let Err(error) = journal.file().sync_data() {
             // The kernel reports a failed sync only once, so the next start would assume that the bytes are durable.
@@ -167,6 +172,7 @@ impl Log {
             .set(&Latch::paths(directory, key, &options));
             return Err(OpenError::io(&path)(error));
         }
+
         let outline = Shard::open(directory)
             .and_then(Shard::outline)
             .map_err(OpenError::at)?;
@@ -174,6 +180,7 @@ impl Log {
         let found = Found::read(directory, key, &kept, &outline, &options, visit)?;
         kept.compare(&found)?;
         check_opening(directory, key, kept.signed())?;
+
         if is_latched {
             write_again(journal.file(), found.synced..found.good).map_err(OpenError::io(&path))?;
         }
@@ -181,6 +188,7 @@ impl Log {
         let reserve = directory.join(RESERVE);
         files::fill_reserve(&reserve, options.reserve_bytes).map_err(OpenError::io(&reserve))?;
         let new_anchor = kept.new_anchor(&found)?;
+
         let recovered = Recovered {
             size: found.tree.size(),
             registry: found.carried.changes.known(),
@@ -189,6 +197,7 @@ impl Log {
             nonces: found.nonces.clone(),
         };
         let log = start(directory, journal.keep(), &found, kept, key, &options)?;
+
         if let Some(Repair { offset, removed }) = repaired {
             log.append_blocking(Event::LogRepaired { offset, removed })
                 .map_err(OpenError::Append)?;
@@ -197,6 +206,7 @@ impl Log {
             log.append_blocking(Event::AnchorAdded { directory })
                 .map_err(OpenError::Append)?;
         }
+
         Ok((log, recovered))
     }
 }
@@ -238,6 +248,7 @@ impl Found {
         let mut nonces = RecentNonces::new(now);
         let millis = u64::try_from(options.look_back.as_millis()).unwrap_or(u64::MAX);
         let since = Timestamp::from_unix_millis(now.unix_millis().saturating_sub(millis));
+
         let mut entries = LogReader::of_journal(directory).map_err(OpenError::at)?;
         let reader = entries.journal();
         if reader.origin() != key.origin().as_str() {
@@ -246,12 +257,14 @@ impl Found {
                 expected: key.origin().to_string(),
             });
         }
+
         if reader.before().size() > 0 {
             visit_earlier(directory, Some(since), |entry, weight| {
                 nonces.note(entry);
                 visit(entry, weight);
             })?;
         }
+
         let sizes: Vec<u64> = kept
             .all()
             .map(|(_, checkpoint)| checkpoint.head().size)
@@ -259,6 +272,7 @@ impl Found {
         let mut tree = reader.before().clone();
         let mut heads = earlier_heads(directory, &tree, &sizes)?;
         let (mut carried, mut restored) = (Carried::default(), None);
+
         // The first entry of a later shard counts as signed, because [`check_opening`] checks it against the previous
         // shard.
         let signed = match tree.size() {
@@ -266,6 +280,7 @@ impl Found {
             before => kept.signed().max(before + 1),
         };
         let weights = outline.weights(signed);
+
         let (mut story, shard) = (Story::default(), tree.size());
         let (mut previous, mut last_wall) = (reader.last_time(), reader.last_time());
         let mut note_head = |tree: &Tree| {
@@ -274,12 +289,14 @@ impl Found {
             }
         };
         note_head(&tree);
+
         let read = pipeline::each(&mut entries, |leaf| {
             let entry = &leaf.entry;
             if entry.index == shard {
                 check_first(entry.bytes, &tree)
                     .map_err(|fault| OpenError::BadEntry(leaf.bad(fault)))?;
             }
+
             let begins = shard > 0 && entry.index == shard;
             match story.next(Place::of(entry.event), begins) {
                 Err(fault) if entry.index >= signed => {
@@ -289,8 +306,10 @@ impl Found {
                 Ok(()) | Err(Fault::AfterStop) => {}
                 Err(fault) => return Err(OpenError::BadEntry(leaf.bad(fault))),
             }
+
             tree.push_leaf(leaf.hash);
             note_head(&tree);
+
             let weight = weights.of(entry.index);
             if weight.is_signed() && !begins {
                 last_wall = entry.wall();
@@ -298,6 +317,7 @@ impl Found {
                 last_wall = entry.time;
             }
             previous = entry.time;
+
             carried.note(entry, weight);
             nonces.note(entry);
             if entry.event == "restored" {
@@ -306,6 +326,7 @@ impl Found {
             visit(entry, weight);
             Ok(())
         })?;
+
         let reader = entries.journal();
         let (good, length, last) = (reader.offset(), reader.length(), reader.last_time());
         Ok(Self {
@@ -373,6 +394,7 @@ fn start(
         length: found.good,
         shard_began: found.first,
     };
+
     let watch = ClockWatch::new(options.clock.now(), found.last_wall);
     let shared = Arc::new(Shared::new(
         committed,
@@ -380,12 +402,14 @@ fn start(
         Arc::clone(&options.clock),
         watch,
     ));
+
     // On a full disk, tiles must leave the reserved space for the last entries.
     let has_space = {
         let shared = Arc::clone(&shared);
         move || shared.committed().state == LogState::Good
     };
     let tiler = Tiler::start(directory, has_space).map_err(OpenError::io(directory))?;
+
     let writer = Writer {
         shared: Arc::clone(&shared),
         journal: Journal::new(directory, journal, found.good).map_err(OpenError::io(directory))?,
@@ -398,10 +422,12 @@ fn start(
         latches: Latch::paths(directory, key, options),
         torn: found.torn.is_some(),
     };
+
     let writer = std::thread::Builder::new()
         .name("audit-log".to_owned())
         .spawn(move || writer.run())
         .map_err(OpenError::io(directory))?;
+
     tiler.want(checkpoint.head().size);
     Ok(Log {
         shared,
@@ -446,6 +472,7 @@ impl Kept {
         let path = directory.join(CHECKPOINT);
         let own = read_checkpoint(&path, key)?
             .ok_or_else(|| OpenError::Missing { path: path.clone() })?;
+
         let anchor = options.anchor_dir.as_ref().map(|directory| {
             let absolute = fs::canonicalize(directory).map_err(OpenError::io(directory))?;
             let path = files::anchor_path(directory, key.origin());
@@ -457,6 +484,7 @@ impl Kept {
                 checkpoint,
             })
         });
+
         Ok(Self {
             own: (path, own),
             anchor: anchor.transpose()?,
@@ -487,7 +515,7 @@ impl Kept {
         }
     }
 
-    /// Refuses a journal that lacks what the kept checkpoints cover, and an anchor directory that has lost its copy.
+    /// Refuses a journal that lacks what the stored checkpoints cover, and an anchor directory that has lost its copy.
     fn compare(&self, found: &Found) -> Result<(), OpenError> {
         if let Some(anchor) = &self.anchor
             && anchor.checkpoint.is_none()
@@ -497,6 +525,7 @@ impl Kept {
                 path: anchor.path.clone(),
             });
         }
+
         for (path, checkpoint) in self.all() {
             let path = path.to_owned();
             let TreeHead { size, root: signed } = checkpoint.head();
@@ -510,6 +539,7 @@ impl Kept {
                     },
                 });
             }
+
             let root = found
                 .heads
                 .iter()
@@ -527,6 +557,7 @@ impl Kept {
                 _ => {}
             }
         }
+
         // An attacker who can write to the disk could append a `restored` entry, then roll back to any older state
         // directory.
         if let Some(index) = found.restored
@@ -544,10 +575,12 @@ impl Kept {
         let Some(anchor) = &self.anchor else {
             return Ok(None);
         };
+
         if anchor.checkpoint.is_none() {
             files::write_atomically(&anchor.path, self.own.1.note().as_bytes())
                 .map_err(OpenError::io(&anchor.path))?;
         }
+
         let said = found.carried.anchors.contains(&anchor.directory);
         Ok((!said).then(|| anchor.directory.clone()))
     }
@@ -616,12 +649,14 @@ fn carried_on(
         .and_then(Shard::outline)
         .map_err(OpenError::at)?
         .weights(closing.head().size);
+
     let mut reader = LogReader::of(vec![closed]).map_err(OpenError::at)?;
     pipeline::each::<OpenError>(&mut reader, |leaf| {
         tree.push_leaf(leaf.hash);
         carried.note(&leaf.entry, weights.of(leaf.entry.index));
         Ok(())
     })?;
+
     let last = reader.journal().last_time();
     Ok((tree.head() == closing.head()).then(|| (carried.into_event(closing), last)))
 }

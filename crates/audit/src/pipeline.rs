@@ -50,7 +50,7 @@ impl Leaf<'_> {
     }
 }
 
-/// The error type of a caller.
+/// A caller's error type, to which a failure to read the log is converted.
 pub trait Unreadable {
     fn unreadable(error: PathError) -> Self;
 }
@@ -77,10 +77,12 @@ pub fn run<T: Send, E: Unreadable>(
     let threads = cores.min(MOST_THREADS);
     let (jobs, waiting) = mpsc::channel();
     let waiting = Mutex::new(waiting);
+
     thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| work(&waiting, &prepare));
         }
+
         let collector = Collector {
             prepare: &prepare,
             take,
@@ -88,7 +90,7 @@ pub fn run<T: Send, E: Unreadable>(
             read: Read::default(),
             last: Timestamp::from_unix_millis(0),
         };
-        // The threads end when it drops `jobs`.
+        // The threads end when the collector drops `jobs`.
         collector.run(reader, jobs, 2 * threads)
     })
 }
@@ -153,6 +155,7 @@ impl<T> Checked<T> {
             let offset = self.block.offset + at as u64;
             let head = RecordHead::parse(head, offset)?;
             head.check(&rest[..head.length])?;
+
             let index = self.block.first + self.good.len() as u64;
             let last = self
                 .times
@@ -160,6 +163,7 @@ impl<T> Checked<T> {
             let entry = check_entry(&rest[..head.length], index, last, shapes)?.at(offset);
             let first = self.times.map_or(entry.time, |(first, _)| first);
             (self.times, self.last_batch) = (Some((first, entry.time)), Some(head.synced));
+
             let bytes = at + RECORD_HEAD..at + RECORD_HEAD + head.length;
             at = bytes.end;
             self.good.push(Good {
@@ -170,6 +174,7 @@ impl<T> Checked<T> {
                 bytes,
             });
         }
+
         Ok(())
     }
 
@@ -216,6 +221,7 @@ where
         let mut spare = Vec::new();
         // Set after the last block, or after a read error.
         let mut end = None;
+
         loop {
             while end.is_none() && ahead.len() < most_ahead {
                 let mut block: Block = spare.pop().unwrap_or_default();
@@ -224,6 +230,7 @@ where
                     outcome => end = Some(outcome),
                 }
             }
+
             let Some(Ahead { journal, answer }) = ahead.pop_front() else {
                 break;
             };
@@ -231,6 +238,7 @@ where
             let Ok(mut checked) = answer.recv() else {
                 break;
             };
+
             let bad = checked.bad_entry(&journal);
             self.collect(&mut checked, &journal)?;
             match bad {
@@ -241,9 +249,11 @@ where
                 }
                 Some(bad) => return Err(E::unreadable((journal, bad.into()))),
             }
+
             self.watch.at(reader.done());
             spare.push(checked.block);
         }
+
         end.unwrap_or(Ok(())).map_err(E::unreadable)?;
         let (index, offset) = (reader.journal().index(), reader.journal().offset());
         self.go_on(index, offset, reader)
@@ -266,6 +276,7 @@ where
             };
             return Err(E::unreadable((journal.to_owned(), bad.into())));
         }
+
         self.read.first.get_or_insert(time);
         (self.last, self.read.last_batch) = (last, checked.last_batch);
         for good in checked.good.drain(..) {
@@ -284,6 +295,7 @@ where
         reader
             .go_to(index, offset, self.last)
             .map_err(E::unreadable)?;
+
         let journal = &reader.path().to_owned();
         self.read.torn = loop {
             let entry = match reader.step().map_err(E::unreadable)? {
@@ -291,6 +303,7 @@ where
                 Step::Torn(bad) => break Some(bad),
                 Step::End => break None,
             };
+
             self.read.first.get_or_insert(entry.time);
             let leaf = Leaf {
                 entry,
@@ -300,6 +313,7 @@ where
             (self.take)(&leaf, (self.prepare)(&entry))?;
             self.read.last_batch = Some(reader.journal().synced());
         };
+
         self.watch.done();
         Ok(self.read)
     }

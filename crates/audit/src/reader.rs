@@ -104,9 +104,9 @@ pub(crate) fn check_entry<'a>(
 /// Complete consecutive records, as stored in a journal.
 #[derive(Debug, Default)]
 pub struct Block {
-    /// The index of the first one.
+    /// The index of the first record.
     pub first: u64,
-    /// Where it starts in the journal.
+    /// Where the first record starts in the journal.
     pub offset: u64,
     /// The records. Bytes after `end` are meaningless.
     pub bytes: Vec<u8>,
@@ -149,11 +149,13 @@ impl JournalReader {
     pub fn new(path: PathBuf, mut file: File) -> Result<Self, ReadError> {
         let length = file.seek(SeekFrom::End(0))?;
         file.seek(SeekFrom::Start(0))?;
+
         let mut head = Vec::new();
         (&mut file)
             .take(frame::MAX_FILE_HEADER as u64)
             .read_to_end(&mut head)?;
         let header = frame::parse_file_header(&head)?;
+
         let offset = file.seek(SeekFrom::Start(header.length as u64))?;
         Ok(Self {
             path,
@@ -204,6 +206,7 @@ impl JournalReader {
                 expected: previous.origin.clone(),
             });
         }
+
         self.last = previous.last;
         Ok(self)
     }
@@ -246,6 +249,7 @@ impl JournalReader {
         if self.is_at_end() {
             return Ok(Step::End);
         }
+
         if let Err(fault) = self.read_record()? {
             let bad = self.bad_entry(fault.into());
             return match self.is_followed_by_durable_record()? {
@@ -253,12 +257,14 @@ impl JournalReader {
                 false => Ok(Step::Torn(bad)),
             };
         }
+
         let (index, offset) = (self.index, self.offset);
         // The checksum matched, so any fault from here on was written that way and is not a torn tail.
         let head = match check_entry(&self.entry, index, self.last, &mut self.shapes) {
             Ok(head) => head,
             Err(fault) => return Err(self.bad_entry(fault).into()),
         };
+
         self.index += 1;
         self.offset += (RECORD_HEAD + self.entry.len()) as u64;
         self.last = head.time;
@@ -287,6 +293,7 @@ impl JournalReader {
                 self.file.seek_relative(-(RECORD_HEAD as i64))?;
                 break;
             };
+
             self.file.seek_relative(length as i64)?;
             self.offset += RECORD_HEAD as u64 + length;
             self.index += 1;
@@ -299,12 +306,14 @@ impl JournalReader {
     pub fn fill(&mut self, block: &mut Block) -> Result<(), io::Error> {
         block.first = self.index;
         block.offset = self.offset;
+
         let wanted = (self.length - self.offset).min(BLOCK_BYTES as u64) as usize;
         if block.bytes.len() < wanted {
             block.bytes.resize(wanted, 0);
         }
         self.file.seek(SeekFrom::Start(self.offset))?;
         self.file.read_exact(&mut block.bytes[..wanted])?;
+
         block.end = 0;
         while let Some((head, rest)) = block.bytes[block.end..wanted].split_first_chunk() {
             let head = RecordHead::parse(head, self.offset);
@@ -331,6 +340,7 @@ impl JournalReader {
         if left < RECORD_HEAD as u64 {
             return Ok(Err(FrameFault::Incomplete));
         }
+
         let mut head = [0; RECORD_HEAD];
         self.file.read_exact(&mut head)?;
         let head = match RecordHead::parse(&head, self.offset) {
@@ -340,6 +350,7 @@ impl JournalReader {
         if left - (RECORD_HEAD as u64) < head.length as u64 {
             return Ok(Err(FrameFault::Incomplete));
         }
+
         self.entry.resize(head.length, 0);
         self.file.read_exact(&mut self.entry)?;
         let checked = head.check(&self.entry);
@@ -357,14 +368,17 @@ impl JournalReader {
     fn is_followed_by_durable_record(&mut self) -> Result<bool, io::Error> {
         const WINDOW: usize = 4 * (RECORD_HEAD + MAX_ENTRY_BYTES);
         const OVERLAP: usize = RECORD_HEAD + MAX_ENTRY_BYTES;
+
         let mut window = Vec::with_capacity(WINDOW);
         let mut start = self.offset + 1;
         let mut most = 2 * (self.length - self.offset);
+
         while start < self.length {
             self.file.seek(SeekFrom::Start(start))?;
             window.clear();
             let wanted = (self.length - start).min(WINDOW as u64);
             (&mut self.file).take(wanted).read_to_end(&mut window)?;
+
             for at in 0..window.len() {
                 let Some((head, rest)) = window[at..].split_first_chunk() else {
                     break;
@@ -376,12 +390,14 @@ impl JournalReader {
                 let Some(entry) = rest.get(..head.length) else {
                     continue;
                 };
+
                 let is_read = most.checked_sub(head.length as u64);
                 if is_read.is_none() || head.check(entry).is_ok() {
                     return Ok(true);
                 }
                 most = is_read.unwrap_or_default();
             }
+
             if start + window.len() as u64 >= self.length {
                 return Ok(false);
             }

@@ -2,7 +2,7 @@
 
 use crate::{Entry, Event, Log, OpenError, Recovered, Weight};
 
-/// A restore that no unlock has followed. It may be a practice, so its machine must leave the HSM alone.
+/// A restore that no unlock has followed. It may be only a rehearsal, so the restored machine must leave the HSM alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingRestore {
     /// When the backup was made, in Unix seconds.
@@ -23,7 +23,7 @@ impl PendingRestore {
 }
 
 impl Log {
-    /// The restore that awaits its first unlock. `recovered` is what opening this log has found.
+    /// The restore that awaits its first unlock. `report` comes from opening this log.
     ///
     /// # Errors
     /// As [`Log::read_back`].

@@ -33,6 +33,7 @@ impl Shapes {
                 }
             }
         }
+
         let mut fields = Vec::new();
         let envelope =
             canonical::check_and_see(bytes, |key, at| fields.push((Field::named(key), at)))?;
@@ -85,6 +86,7 @@ impl Shape {
             });
             after = inner.end;
         }
+
         let end = bytes[after..].to_vec();
         Some(Self { values, end })
     }
@@ -94,6 +96,7 @@ impl Shape {
         let mut envelope = Envelope::of(text);
         let bytes = text.as_bytes();
         let mut at = 0;
+
         for value in &self.values {
             let inner = bytes[at..].strip_prefix(value.before.as_slice())?;
             at += value.before.len();
@@ -104,6 +107,7 @@ impl Shape {
             envelope.set(value.field, at - quotes..at + length + quotes);
             at += length;
         }
+
         (bytes[at..] == self.end).then_some(envelope)
     }
 }

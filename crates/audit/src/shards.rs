@@ -20,14 +20,14 @@ use crate::{Event, Fault, Timestamp, entry, frame};
 /// The folder of the closed shards in the log's directory.
 pub const SHARDS: &str = "shards";
 
-/// One journal.
+/// One of a log's journals, opened, with the facts from its header.
 #[derive(Debug)]
 pub struct Shard {
-    /// The index of its first entry.
+    /// The index of the shard's first entry.
     pub first: u64,
-    /// The tree over the entries before it.
+    /// The tree over the entries before this shard.
     pub before: Tree,
-    /// The log that it claims to belong to.
+    /// The log that the shard claims to belong to.
     pub origin: String,
     /// The directory that holds the journal and its checkpoint.
     pub directory: PathBuf,
@@ -42,12 +42,14 @@ impl Shard {
         let path = directory.join(JOURNAL);
         let failed = |error: ReadError| (path.clone(), error);
         let mut file = raw::open_regular(&path).map_err(|error| failed(error.into()))?;
+
         let mut head = Vec::new();
         (&mut file)
             .take(frame::MAX_FILE_HEADER as u64)
             .read_to_end(&mut head)
             .map_err(|error| failed(error.into()))?;
         let header = frame::parse_file_header(&head).map_err(|error| failed(error.into()))?;
+
         Ok(Self {
             first: header.before.size(),
             before: header.before,
@@ -72,7 +74,7 @@ impl Shard {
         }
     }
 
-    /// The time of its first entry; 1970 when it has none yet.
+    /// The time of the shard's first entry; 1970 when it has none yet.
     pub fn first_time(&self) -> Result<Timestamp, PathError> {
         let mut reader = Self::open(&self.directory)?.read()?;
         match reader.step().map_err(|error| (self.path(), error))? {
@@ -114,6 +116,7 @@ pub fn shard_directory(log: &Path, first: u64) -> PathBuf {
 pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathError> {
     // Open the current journal first. If its shard is closed meanwhile, the code below finds it again and skips it.
     let journal = Shard::open(directory)?;
+
     let mut shards: Vec<Shard> = Vec::new();
     for folder in &folders(&directory.join(SHARDS))? {
         let shard = match Shard::open(folder) {
@@ -132,6 +135,7 @@ pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathE
             shards.push(shard);
         }
     }
+
     for folder in elsewhere {
         let shard = Shard::open(folder)?;
         if shard.origin != journal.origin {
@@ -147,6 +151,7 @@ pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathE
             shards.push(shard);
         }
     }
+
     shards.sort_by_key(|shard| shard.first);
     shards.push(journal);
     Ok(shards)
@@ -159,6 +164,7 @@ fn folders(directory: &Path) -> Result<Vec<PathBuf>, PathError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         listing => listing.map_err(failed)?,
     };
+
     let mut folders = Vec::new();
     for item in listing {
         let item = item.map_err(failed)?;
@@ -226,6 +232,7 @@ impl LogReader {
         if !self.rest.is_empty() {
             return Ok(false);
         }
+
         let failed = |error: io::Error| -> PathError { (self.path.clone(), error.into()) };
         self.current.look_again().map_err(failed)?;
         if self.current.length() < self.current.offset() {
@@ -243,6 +250,7 @@ impl LogReader {
         if next == first || !found.iter().any(|shard| shard.first == next) {
             return;
         }
+
         self.rest = found;
         self.rest.retain(|shard| shard.first >= next);
         self.rest.reverse();
@@ -284,6 +292,7 @@ impl LogReader {
             let Some(next) = self.rest.pop() else {
                 break;
             };
+
             let path = next.path();
             let next = next.read()?;
             self.before += self.current.length();

@@ -39,7 +39,7 @@ impl Place {
     }
 }
 
-/// Follows the entries of a log, in order.
+/// Checks that each entry of a log appears where its event may.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Story {
     stopped: bool,

@@ -90,11 +90,13 @@ impl Tile {
             "entries" => Content::Entries,
             level => Content::Hashes(level.parse().ok().filter(|level| *level <= MAX_LEVEL)?),
         };
+
         let (index, width) = match rest.split_once(".p/") {
             Some((index, width)) => (index, width.parse().ok()?),
             None => (rest, WIDTH),
         };
         let index = index.replace(['/', 'x'], "").parse().ok()?;
+
         let tile = Self {
             content,
             index,
@@ -112,6 +114,7 @@ impl fmt::Display for Tile {
             Content::Hashes(level) => write!(formatter, "{TILES}/{level}")?,
             Content::Entries => write!(formatter, "{TILES}/entries")?,
         }
+
         let digits = self.index.to_string();
         let digits = format!(
             "{digits:0>width$}",
@@ -121,6 +124,7 @@ impl fmt::Display for Tile {
             let x = if at + 3 < digits.len() { "x" } else { "" };
             write!(formatter, "/{x}{}", &digits[at..at + 3])?;
         }
+
         match self.width {
             WIDTH => Ok(()),
             width => write!(formatter, ".p/{width}"),

@@ -13,7 +13,7 @@ use crate::tile::{Content, MAX_TILE_BYTES, TILES, Tile, WIDTH};
 /// How many times to look for a tile. In a growing log, one file can replace another during the search.
 pub(crate) const LOOKS: usize = 3;
 
-/// The expected right edge of the tiles.
+/// Compares a log's tiles with its entries. It holds the expected right edge of the tiles.
 #[derive(Debug)]
 pub struct TileCheck {
     directory: PathBuf,
@@ -67,12 +67,14 @@ impl TileCheck {
     ) -> Result<(), TileError> {
         let mut index = self.size;
         self.size += 1;
+
         self.add_to_bundle(entry);
         if self.size.is_multiple_of(WIDTH) {
             self.compare_bundle(index / WIDTH)?;
             self.bundle.get_or_insert_default().clear();
             self.ends.clear();
         }
+
         for (level, hash) in iter::once(&leaf).chain(whole).enumerate() {
             if level == self.levels.len() {
                 self.levels.push(Vec::new());
@@ -81,6 +83,7 @@ impl TileCheck {
             if (self.levels[level].len() as u64) < WIDTH {
                 break;
             }
+
             let mut full = std::mem::take(&mut self.levels[level]);
             index /= WIDTH;
             self.compare(Content::Hashes(level as u8), index, &Known::Hashes(&full))?;
@@ -100,6 +103,7 @@ impl TileCheck {
         if !self.ends.is_empty() {
             self.compare_bundle(self.size / WIDTH)?;
         }
+
         let mut index = self.size;
         for level in 0..self.levels.len() {
             index /= WIDTH;
@@ -108,6 +112,7 @@ impl TileCheck {
                 self.compare(Content::Hashes(level as u8), index, &Known::Hashes(&edge))?;
             }
         }
+
         self.tiles.largest = largest(&self.directory, &mut self.tiles.strays)?;
         match &self.tiles.largest {
             Some((path, needed)) if *needed > size && !has_grown() => Err(TileError::Stray {
@@ -123,6 +128,7 @@ impl TileCheck {
             self.bundle = None;
             return self.ends.clear();
         };
+
         bundle.extend_from_slice(&(entry.len() as u16).to_be_bytes());
         bundle.extend_from_slice(entry);
         self.ends.push(bundle.len());
@@ -153,11 +159,13 @@ impl TileCheck {
         };
         let needed = self.needed(full);
         let archived = content == Content::Entries && (index + 1) * WIDTH <= self.bundles_from;
+
         for _ in 0..LOOKS {
             if self.compare_files(full, needed, known)? || archived || needed.width == 0 {
                 return Ok(());
             }
         }
+
         let path = self.directory.join(needed.path());
         if needed.needs() <= self.bundles_from {
             return Err(TileError::Missing { path });
@@ -247,6 +255,7 @@ impl Known<'_> {
             Self::Hashes(hashes) => (hashes.as_flattened(), None),
             Self::Entries(bundle, ends) => (*bundle, Some(ends)),
         };
+
         let mut pairs = bytes.iter().zip(found);
         let at = pairs.position(|(known, found)| known != found)?;
         let number = ends.map_or(at / 32, |ends| ends.partition_point(|end| *end <= at));
@@ -262,6 +271,7 @@ impl Known<'_> {
                 (*bundle, end.copied().unwrap_or(bundle.len()))
             }
         };
+
         match width <= self.count() {
             true => *found == bytes[..end],
             false => found.starts_with(bytes),
@@ -298,6 +308,7 @@ fn largest(
             if item.name.ends_with(".new") {
                 continue;
             }
+
             let Some(tile) = path.strip_prefix(directory).ok().and_then(Tile::at) else {
                 strays.push(path);
                 continue;
@@ -308,6 +319,7 @@ fn largest(
             }
         }
     }
+
     Ok(largest)
 }
 
@@ -326,6 +338,7 @@ fn items(folder: &Path) -> Result<Vec<Item>, TileError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         listing => listing.map_err(failed)?,
     };
+
     let item = |item: io::Result<fs::DirEntry>| {
         let item = item?;
         Ok(Item {

@@ -159,6 +159,7 @@ impl TileReader {
         let damaged = || TileError::Damaged { path: path.clone() };
         let at = usize::try_from(index % WIDTH).expect("a bundle has 256 entries");
         let entry = entries(&bytes).nth(at).flatten().ok_or_else(damaged)?;
+
         let leaf = self.root(index, index + 1)?;
         match leaf_hash(entry) == leaf {
             true => Ok(entry.to_vec()),
@@ -212,6 +213,7 @@ impl TileReader {
                 }
             }
         }
+
         Err(TileError::Missing {
             path: self.directory.join(tile.path()),
         })
@@ -247,6 +249,7 @@ pub fn entries(bundle: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
         if rest.is_empty() {
             return None;
         }
+
         let taken = rest
             .split_first_chunk()
             .and_then(|(length, after)| after.split_at_checked(u16::from_be_bytes(*length).into()));

@@ -56,6 +56,7 @@ impl TileWriter {
         let mut writer = Self::new(directory);
         let mut reader = TileReader::new(directory, before.size());
         reader.check(before)?;
+
         let mut hashes = before.size();
         for level in 0.. {
             if hashes == 0 {
@@ -64,10 +65,12 @@ impl TileWriter {
             writer.levels.push(reader.edge(level)?);
             hashes /= WIDTH;
         }
+
         let first = before.size() / WIDTH * WIDTH;
         for index in first..before.size() {
             writer.push_to_bundle(&reader.entry(index)?);
         }
+
         writer.size = before.size();
         Ok(writer)
     }
@@ -88,6 +91,7 @@ impl TileWriter {
                 self.put_full(Content::Entries, index / WIDTH, &bundle)?;
             }
         }
+
         let mut place = index;
         for level in 0.. {
             if level == self.levels.len() {
@@ -97,6 +101,7 @@ impl TileWriter {
             if (self.levels[level].len() as u64) < WIDTH {
                 break;
             }
+
             let full = std::mem::take(&mut self.levels[level]);
             place /= WIDTH;
             self.put_full(Content::Hashes(level as u8), place, full.as_flattened())?;
@@ -128,6 +133,7 @@ impl TileWriter {
         old.retain(|found| *found < width);
         old.sort_unstable();
         old.pop();
+
         for width in old {
             fs::remove_file(self.directory.join(Tile { width, ..full }.path()))?;
         }
@@ -143,6 +149,7 @@ impl TileWriter {
             if width == 0 || index < known {
                 continue;
             }
+
             let content = Content::Hashes(level as u8);
             let tile = Tile {
                 content,
@@ -151,6 +158,7 @@ impl TileWriter {
             };
             let hashes = &self.levels[level][..width as usize];
             self.corrected += put(&self.directory, tile, hashes.as_flattened())?;
+
             if level == 0 && self.has_bundle(index) {
                 let content = Content::Entries;
                 let entries =
@@ -172,6 +180,7 @@ impl TileWriter {
             let begins = |width| edge.get(..32 * width as usize);
             self.corrected += mend(&self.directory, Content::Hashes(level), hashes, begins)?;
         }
+
         let begins = |width| first_entries(&self.bundle, width);
         self.corrected += mend(&self.directory, Content::Entries, self.size / WIDTH, begins)?;
         Ok(())
@@ -196,6 +205,7 @@ impl TileWriter {
             width,
         };
         self.corrected += put(&self.directory, tile, bytes)?;
+
         match fs::remove_dir_all(self.directory.join(tile.partials())) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -218,6 +228,7 @@ fn mend<'a>(
         index,
         width,
     };
+
     for width in widths(&directory.join(full.partials())).map_err(io::Error::other)? {
         let tile = Tile { width, ..full };
         match begins(width) {
@@ -254,6 +265,7 @@ fn put(directory: &Path, tile: Tile, bytes: &[u8]) -> io::Result<u64> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         Err(error) => return Err(error),
     };
+
     let folder = path.parent().expect("a tile lies in a folder");
     DirBuilder::new()
         .recursive(true)

@@ -89,6 +89,7 @@ impl Tiler {
             directory: directory.to_owned(),
             place: None,
         };
+
         let thread = std::thread::Builder::new()
             .name("audit-tiles".to_owned())
             .spawn(move || worker.run())?;
@@ -176,6 +177,7 @@ impl Worker {
         {
             tracing::debug!(%error, "cannot lower the priority of the thread that derives the audit log's tiles");
         }
+
         let mut failed: Option<Instant> = None;
         while let Some(order) = self.next() {
             if !(self.has_space)() {
@@ -186,6 +188,7 @@ impl Worker {
             if failed.is_some_and(|at| at.elapsed() < PAUSE) {
                 continue;
             }
+
             failed = None;
             match self.carry_out(&order) {
                 Ok(()) | Err(TilerError::Interrupted) => {}
@@ -208,6 +211,7 @@ impl Worker {
         if state.closed {
             return None;
         }
+
         let checkpoint = state.wanted.pop_front().map(Order::Checkpoint);
         checkpoint.or_else(|| state.full.take().map(Order::Full))
     }
@@ -218,6 +222,7 @@ impl Worker {
             Order::Checkpoint(size) => {
                 let place = self.reach(size)?;
                 place.writer.finish(size).map_err(TilerError::Write)?;
+
                 let mut state = lock(&self.orders.state);
                 state.done = state.done.max(size);
                 self.orders.changed.notify_all();
@@ -233,12 +238,14 @@ impl Worker {
         }
         let place = self.place.as_mut().expect("it was just set");
         place.reader.look_again().map_err(TilerError::Write)?;
+
         while place.writer.size() < size {
             if place.writer.size().is_multiple_of(WIDTH)
                 && (!(self.has_space)() || lock(&self.orders.state).closed)
             {
                 return Err(TilerError::Interrupted);
             }
+
             if place.reader.is_at_end() {
                 let next = next_shard(&self.directory, place.writer.size())?;
                 // A shard ends with a checkpoint.
@@ -249,6 +256,7 @@ impl Worker {
                     .map_err(TilerError::Write)?;
                 place.reader = next;
             }
+
             let failed = |error| TilerError::Read {
                 path: self.directory.clone(),
                 error,
@@ -257,6 +265,7 @@ impl Worker {
                 Step::Entry(entry) => place.writer.push(entry.bytes).map_err(TilerError::Write)?,
                 Step::Torn(_) | Step::End => return Err(TilerError::Ends(size)),
             }
+
             if place.writer.size().is_multiple_of(TURN) {
                 std::thread::yield_now();
             }
@@ -274,6 +283,7 @@ fn begin(directory: &Path) -> Result<Place, TilerError> {
         .zip(ends)
         .take_while(|(shard, end)| has_tiles(directory, shard.first, *end));
     let mut at = whole.count();
+
     let mut shards: Vec<Option<Shard>> = shards.into_iter().map(Some).collect();
     loop {
         let shard = shards[at].take().expect("each is tried once");
@@ -282,6 +292,7 @@ fn begin(directory: &Path) -> Result<Place, TilerError> {
             let writer = TileWriter::new(directory);
             return Ok(Place { reader, writer });
         }
+
         match TileWriter::resume(directory, reader.before()) {
             Ok(writer) => return Ok(Place { reader, writer }),
             Err(error) if at == 0 => return Err(error.into()),
@@ -313,10 +324,12 @@ fn has_tiles(directory: &Path, from: u64, to: u64) -> bool {
             Content::Entries => found.len() >= 2 * WIDTH,
         })
     };
+
     let (mut first, mut end) = (from / WIDTH, to / WIDTH);
     if !(first..end).all(|index| there(Content::Entries, index)) {
         return false;
     }
+
     for level in 0.. {
         if !(first..end).all(|index| there(Content::Hashes(level), index)) {
             return false;

@@ -70,6 +70,7 @@ impl Tree {
                 whole.push(hash);
             }
         }
+
         self.peaks.push(hash);
         self.size += 1;
         whole

@@ -146,6 +146,7 @@ impl VerifierKey {
                 keys.push(line.parse()?);
                 continue;
             }
+
             let mut body = String::new();
             loop {
                 match lines.next() {
@@ -156,6 +157,7 @@ impl VerifierKey {
             }
             keys.push(Self::from_spki(line.parse()?, &decode(&body)?)?);
         }
+
         let mut keys = keys.into_iter();
         keys.next().ok_or(VerifierKeyError::Form)?.or(keys)
     }
@@ -201,6 +203,7 @@ impl VerifierKey {
             PublicKey::P256(_) => ecdsa_der(raw),
         };
         self.check(text, &encoded)?;
+
         let line = BASE64.encode([self.key_id().as_slice(), &encoded].concat());
         Ok(format!("{text}\n\u{2014} {} {line}\n", self.origin))
     }
@@ -217,6 +220,7 @@ impl VerifierKey {
                 }
             }
         }
+
         match signed {
             true => Ok(text),
             false => Err(NoteError::Unsigned {
@@ -257,6 +261,7 @@ impl FromStr for VerifierKey {
         let (Some(name), Some(id), Some(key)) = (parts.next(), parts.next(), parts.next()) else {
             return Err(VerifierKeyError::Form);
         };
+
         let origin: Origin = name.parse()?;
         let verifier = match decode(key)?.as_slice() {
             [TYPE_ED25519, bytes @ ..] => {
@@ -266,6 +271,7 @@ impl FromStr for VerifierKey {
             [TYPE_ECDSA, der @ ..] => Self::from_spki(origin, der)?,
             _ => return Err(VerifierKeyError::KeyType),
         };
+
         match hex::encode(verifier.key_id()) == id {
             true => Ok(verifier),
             false => Err(VerifierKeyError::KeyId),

@@ -1,4 +1,4 @@
-//! Tells trusted entries from those that were unsigned when the authority next started.
+//! Distinguishes trusted entries from those that were unsigned when the authority next started.
 //!
 //! A record has only a checksum, so anyone who can write to the disk can add entries after the last checkpoint. The
 //! authority must continue from there, and its next checkpoint covers those entries too. So its `start` entry names the
@@ -17,9 +17,10 @@ use crate::{Event, TreeHead, entry};
 /// How far an entry can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
-    /// A checkpoint covered it while the authority that wrote it was running, or before the next one started.
+    /// A checkpoint covered the entry while the authority that wrote it was running, or before the next one started.
     Signed,
-    /// No checkpoint covered it in time, so it may be forged. It is trusted only where it makes a check stricter.
+    /// No checkpoint covered the entry in time, so it may be forged. It is trusted only where it makes a check
+    /// stricter.
     Unsigned,
 }
 
@@ -59,18 +60,20 @@ impl Outline {
             let Ok(head) = RecordHead::parse(head, u64::MAX) else {
                 break;
             };
+
             let (entry, rest) = rest.split_at(head.length);
             self.note(index, entry);
             (records, index) = (rest, index + 1);
         }
     }
 
-    /// Canonical JSON sorts its members, so the first member is enough to rule out most entries.
+    /// Processes one entry. Canonical JSON sorts its members, so the first member is enough to rule out most entries.
     pub fn note(&mut self, index: u64, bytes: &[u8]) {
         const MATTERS: [&[u8]; 2] = [br#"{"binary":"#, br#"{"event":"unsigned-found","#];
         if index > 0 && !MATTERS.iter().any(|begin| bytes.starts_with(begin)) {
             return;
         }
+
         match entry::event(bytes) {
             Ok(
                 Event::Start {
@@ -87,7 +90,7 @@ impl Outline {
         }
     }
 
-    /// The weight of each entry, given that checkpoints cover the first `signed`.
+    /// How far each entry can be trusted, given that checkpoints cover the first `signed`.
     pub fn weights(&self, signed: u64) -> Weights {
         let (mut end, mut unsigned) = (signed, Vec::new());
         for (start, first) in self.starts.iter().rev().copied() {
@@ -96,12 +99,13 @@ impl Outline {
                 end = first;
             }
         }
+
         unsigned.reverse();
         Weights { signed, unsigned }
     }
 }
 
-/// The weight of every entry.
+/// How far each entry of a log can be trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Weights {
     /// How many entries checkpoints cover.

@@ -45,7 +45,7 @@ struct Queue {
     ended: bool,
     /// Whether the latest entry's caller announced another entry.
     more_follow: bool,
-    /// When the least patient of the waiting entries has waited enough.
+    /// The earliest deadline of the waiting entries, at which their batch is written.
     due: Option<Instant>,
 }
 
@@ -202,6 +202,7 @@ impl Shared {
         patience: Duration,
     ) -> Result<(), AppendError> {
         let pending = Pending::new(event, answer)?;
+
         let mut queue = lock(&self.queue);
         if queue.closed || queue.ended {
             return Err(AppendError::Closed);
@@ -211,9 +212,11 @@ impl Shared {
                 waiting: queue.waiting.len(),
             });
         }
+
         queue.waiting.push(pending);
         let (was_gathering, due) = (queue.more_follow, Instant::now() + patience);
         (queue.ended, queue.more_follow) = (then == Then::End, then == Then::More);
+
         // The writer sleeps only while there are no entries, or while it gathers.
         let is_sooner = queue.due.is_none_or(|before| due < before);
         let wakes = is_sooner || (was_gathering && !queue.is_gathering());
@@ -221,13 +224,14 @@ impl Shared {
             queue.due = Some(due);
         }
         drop(queue);
+
         if wakes {
             self.wake.notify_one();
         }
         Ok(())
     }
 
-    /// The entry that was announced will not come.
+    /// Stops waiting for an entry that was announced but will not come.
     pub(crate) fn stop_gathering(&self) {
         let was_gathering = std::mem::take(&mut lock(&self.queue).more_follow);
         if was_gathering {
@@ -291,12 +295,14 @@ impl Shared {
                     && queue.inspection.is_none()
             })
             .unwrap_or_else(PoisonError::into_inner);
+
         if let Some(pause) = queue.pause.take() {
             return Some(Work::Pause(pause));
         }
         if let Some(why) = queue.inspection.take() {
             return Some(Work::Inspect(why));
         }
+
         while queue.is_gathering()
             && let Some(due) = queue.due
             && let Some(left) = due.checked_duration_since(Instant::now())
@@ -304,6 +310,7 @@ impl Shared {
             let woken = self.wake.wait_timeout(queue, left);
             (queue, _) = woken.unwrap_or_else(PoisonError::into_inner);
         }
+
         queue.due = None;
         let batch = std::mem::take(&mut queue.waiting);
         (!batch.is_empty()).then_some(Work::Batch(batch))
@@ -319,7 +326,7 @@ pub(crate) struct Writer {
     pub(crate) reserve: PathBuf,
     pub(crate) reserve_bytes: u64,
     pub(crate) trouble: Trouble,
-    /// Orders for the thread that derives the tiles.
+    /// The queue of the thread that derives the tiles.
     pub(crate) tiles: Arc<Orders>,
     /// The paths of the latch files.
     pub(crate) latches: Vec<PathBuf>,
@@ -387,19 +394,24 @@ impl Writer {
     fn commit(&mut self, pending: Vec<Pending>) {
         self.shared.committed().writing_since = Some(Instant::now());
         self.check_place();
+
         let (reading, fault) = self.shared.read_clock();
         let stamp = self.stamp(reading, fault);
         let mut batch = self.new_batch();
+
+        // Log a clock fault only once, when it first appears.
         let was_logged = std::mem::replace(&mut self.trouble.clock_fault_logged, fault.is_some());
         let news = fault
             .filter(|_| !was_logged)
             .and_then(|fault| Pending::new(&fault.event(), Answer::Nobody).ok());
+
         for pending in news.into_iter().chain(pending) {
             match self.refusal(pending.class, fault) {
                 Some(error) => pending.answer.give(Err(error)),
                 None => self.stage(&mut batch, pending, stamp),
             }
         }
+
         self.write(batch, stamp);
         self.shared.committed().writing_since = None;
     }
@@ -449,6 +461,7 @@ impl Writer {
         if batch.staged.is_empty() {
             return;
         }
+
         if let Err(error) = self.journal.write(&batch.bytes) {
             return self.write_failed(batch, stamp, error);
         }
@@ -456,8 +469,10 @@ impl Writer {
         if let Err(error) = self.journal.sync().and_then(|()| self.cut_torn_tail(end)) {
             return batch.fail(&self.fail("syncing", error));
         }
+
         let before = self.tree.size();
         (self.journal.length, self.tree, self.last) = (end, batch.tree, batch.last);
+
         let mut committed = self.shared.committed();
         committed.tree = self.tree.clone();
         committed.length = end;
@@ -468,6 +483,7 @@ impl Writer {
         // Clear this before answering, so that a caller with a receipt never finds the log stalled.
         committed.writing_since = None;
         drop(committed);
+
         for (pending, receipt) in batch.staged {
             pending.answer.give(Ok(receipt));
         }
@@ -490,6 +506,7 @@ impl Writer {
         if !self.open_reserve() {
             return batch.fail(&error);
         }
+
         let mut retry = self.new_batch();
         for (pending, _) in batch.staged {
             match pending.class {
@@ -497,6 +514,7 @@ impl Writer {
                 _ => pending.answer.give(Err(error.clone())),
             }
         }
+
         self.write(retry, stamp);
     }
 
@@ -515,6 +533,7 @@ impl Writer {
         if let Err(error) = &cut {
             tracing::error!(%error, "cannot truncate the journal's unfinished end");
         }
+
         let is_full = shows_itself(operation, &source);
         let state = if is_full && cut.is_ok() {
             LogState::DiskFull
@@ -524,6 +543,7 @@ impl Writer {
         if self.state() != state {
             tracing::error!(operation, error = %source, "the audit log is blocked");
         }
+
         let index = self.tree.size();
         let latch = Latch {
             operation: operation.to_owned(),
@@ -536,6 +556,7 @@ impl Writer {
             index,
             source: Arc::new(source),
         };
+
         self.block(state, error.clone());
         if !is_full {
             latch.set(&self.latches);
@@ -564,7 +585,7 @@ impl Writer {
             .map_or(LogState::Good, |block| block.state)
     }
 
-    /// An entry is not durable if the next start cannot find its file.
+    /// Blocks the log if its journal has moved: an entry is not durable if the next start cannot find its file.
     fn check_place(&mut self) {
         if self.state() != LogState::Failed && !self.journal.is_in_place() {
             self.block(LogState::Displaced, AppendError::Displaced);
@@ -604,6 +625,7 @@ impl Writer {
         if disk.is_ok_and(is_tight) {
             return false;
         }
+
         let taken = files::fill_reserve(&self.reserve, self.reserve_bytes)
             .and_then(|()| self.journal.claim(CLAIM_BYTES));
         if taken.is_err() {
@@ -617,6 +639,7 @@ impl Writer {
         let Some(Block { state, since, .. }) = self.trouble.block else {
             return;
         };
+
         let (reading, fault) = self.shared.read_clock();
         let outage = Event::Outage {
             reason: state.as_str().to_owned(),
@@ -629,6 +652,7 @@ impl Writer {
         let Ok(pending) = Pending::new(&outage, Answer::Nobody) else {
             return;
         };
+
         let (mut batch, stamp, before) = (
             self.new_batch(),
             self.stamp(reading, fault),
@@ -636,6 +660,7 @@ impl Writer {
         );
         self.stage(&mut batch, pending, stamp);
         self.write(batch, stamp);
+
         if self.tree.size() > before {
             self.trouble.block = None;
             self.shared.committed().state = LogState::Good;
@@ -649,10 +674,12 @@ impl Writer {
         if self.trouble.block.is_some() || fault.is_some() || self.tree.size() == 0 {
             return;
         }
+
         let time = self.stamp(reading, fault).time;
         if pause.ready.send((self.tree.clone(), time)).is_err() {
             return;
         }
+
         let order = match pause.order.recv_timeout(PAUSE) {
             // Everything is ready: the rest takes no longer than one sync.
             Err(mpsc::RecvTimeoutError::Timeout) if !pause.gate.close() => pause.order.recv().ok(),

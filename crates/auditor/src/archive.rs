@@ -52,6 +52,7 @@ pub fn archive(
 ) -> Result<Vec<Archived>, ArchiveError> {
     let mut closed = shards::find(directory, &[]).map_err(VerifyError::at)?;
     closed.pop();
+
     let options = VerifyOptions {
         progress,
         ..VerifyOptions::default()
@@ -69,6 +70,7 @@ pub fn archive(
         // entries.
         raw::sync_tree(directory).map_err(ArchiveError::io(directory))?;
     }
+
     let mut archived = Vec::with_capacity(closed.len());
     let mut may_go = true;
     for shard in &closed {
@@ -77,7 +79,7 @@ pub fn archive(
             Ok(report) => (report.size, report.last),
             Err(error) if error.is_unsigned() => {
                 // The HSM that signed this checkpoint has since been removed. The next shard begins with the
-                // checkpoint, so later checkpoints vouch for it.
+                // checkpoint, so later checkpoints authenticate it.
                 if !is_whole_verified {
                     verify(directory, key, VerifyOptions::default())?;
                     is_whole_verified = true;
@@ -87,11 +89,13 @@ pub fn archive(
             Err(error) => return Err(error.into()),
         };
         let time = time.unwrap_or(Timestamp::from_unix_millis(0));
+
         // Once one shard stays, all later ones stay too, so that the log has no gaps.
         may_go &= remove_before.is_some_and(|before| time < before);
         if may_go {
             remove(directory, shard, end).map_err(ArchiveError::io(&shard.directory))?;
         }
+
         archived.push(Archived {
             first: shard.first,
             end,
@@ -101,6 +105,7 @@ pub fn archive(
             removed: may_go,
         });
     }
+
     Ok(archived)
 }
 
@@ -165,6 +170,7 @@ fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
             Found::Other => Err(ArchiveError::Occupied { path: place }),
         };
     }
+
     let draft = to.join(format!("{name}.new"));
     let copy = || match fs::remove_dir_all(&draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -175,6 +181,7 @@ fn put(shard: &Shard, to: &Path) -> Result<(PathBuf, bool), ArchiveError> {
     if !matches!(compare(shard, &draft), Ok(Found::Copy)) {
         return Err(ArchiveError::Occupied { path: draft });
     }
+
     let publish = || {
         File::open(&draft)?.sync_all()?;
         fs::rename(&draft, &place)?;
@@ -209,6 +216,7 @@ fn compare(shard: &Shard, place: &Path) -> io::Result<Found> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Other),
             Err(error) => return Err(error),
         };
+
         let (its, theirs) = (fs::metadata(&own)?, other.metadata()?);
         if (its.dev(), its.ino()) == (theirs.dev(), theirs.ino()) {
             return Ok(Found::Itself);
@@ -238,6 +246,7 @@ fn remove(directory: &Path, shard: &Shard, end: u64) -> io::Result<()> {
             }
         }
     }
+
     // Readers ignore drafts, so the rename removes the shard atomically.
     let draft = shard.directory.with_extension("new");
     fs::rename(&shard.directory, &draft)?;

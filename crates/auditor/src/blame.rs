@@ -31,11 +31,13 @@ pub(crate) fn name_entry(
     if !is_vague {
         return error;
     }
+
     let mut latest_first: Vec<_> = checkpoints.iter().collect();
     latest_first.sort_by_key(|(_, checkpoint)| Reverse(checkpoint.head().size));
     let mut named = latest_first
         .into_iter()
         .filter_map(|signed| first_rewritten(directory, elsewhere, signed));
+
     match (named.next(), &error) {
         (Some(named), _) => named,
         (None, VerifyError::Gap { source, .. }) => {
@@ -57,6 +59,7 @@ fn first_rewritten(
     let shards = shards::find(directory, elsewhere).ok()?;
     let begin = shards[0].first;
     let mut journals = LogReader::of(shards).ok()?;
+
     let (mut tree, mut first) = (Tree::default(), None);
     while tree.size() < signed.size {
         let index = tree.size();
@@ -65,6 +68,7 @@ fn first_rewritten(
         if index < begin || first.is_some() {
             continue;
         }
+
         // All entries so far match the signed ones, so the end of the log is missing.
         let Step::Entry(entry) = journals.step().ok()? else {
             return None;
@@ -80,6 +84,7 @@ fn first_rewritten(
             });
         }
     }
+
     first.filter(|_| tree.head() == signed)
 }
 
@@ -89,6 +94,7 @@ fn cut_shard(directory: &Path, elsewhere: &[PathBuf], gap: ShardGap) -> Option<V
     let shards = shards::find(directory, elsewhere).ok()?;
     let next = shards.iter().position(|shard| shard.first == gap.first)?;
     let cut = &shards[next.checked_sub(1)?];
+
     let checkpoint = cut.directory.join(CHECKPOINT);
     let signed = unchecked_head(&files::read_if_there(&checkpoint).ok()??)?.size;
     (signed == gap.first).then(|| VerifyError::CutShard {

@@ -17,6 +17,7 @@ pub(crate) fn last(shards: &[Shard], key: &VerifierKey) -> Option<(PathBuf, Chec
     (0..shards.len()).rev().find_map(|at| {
         let note = note_before(&shards[at])?;
         let checkpoint = Checkpoint::open(&note, key).ok()?;
+
         let before = at.checked_sub(1).map(|before| &shards[before]);
         let file = before.map(|shard| shard.directory.join(CHECKPOINT));
         let holds_it = |path: &PathBuf| {

@@ -30,6 +30,7 @@ pub fn copy_log(from: &Path, to: &Path) -> Result<(), OpenError> {
             },
             _ => OpenError::io(to)(error),
         })?;
+
     let shards = shards::find(from, &[]).map_err(OpenError::at)?;
     let mut made = vec![to.to_owned(), to.parent().unwrap_or(to).to_owned()];
     for shard in &shards[..shards.len() - 1] {
@@ -43,12 +44,14 @@ pub fn copy_log(from: &Path, to: &Path) -> Result<(), OpenError> {
         made.extend([copy, to.join(SHARDS)]);
     }
     copy_shard(from, to)?;
+
     // Only the tiles have the hashes of archived shards.
     let tiles = from.join(TILES);
     if tiles.is_dir() {
         copy_tiles(&tiles, &to.join(TILES))?;
         raw::sync_tree(to).map_err(OpenError::io(to))?;
     }
+
     for directory in made {
         File::open(&directory)
             .and_then(|opened| opened.sync_all())
@@ -63,6 +66,7 @@ fn copy_tiles(from: &Path, to: &Path) -> Result<(), OpenError> {
         .mode(0o700)
         .create(to)
         .map_err(OpenError::io(to))?;
+
     for item in fs::read_dir(from).map_err(OpenError::io(from))? {
         let item = item.map_err(OpenError::io(from))?;
         let (path, copy) = (item.path(), to.join(item.file_name()));
@@ -110,6 +114,7 @@ fn copy_bytes(from: &Path, to: &Path) -> Result<File, OpenError> {
         },
         _ => OpenError::io(from)(error),
     })?;
+
     let mut target = raw::create_private(to).map_err(OpenError::io(to))?;
     io::copy(&mut source, &mut target).map_err(OpenError::io(to))?;
     Ok(target)

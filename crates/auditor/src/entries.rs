@@ -70,6 +70,7 @@ impl Entries {
         if !is_closed {
             return Ok(());
         }
+
         match shards::find(&self.directory, &[]) {
             Ok(found) => self.reader.go_on_with(found),
             // The journal is briefly absent between two renames.
@@ -114,6 +115,7 @@ impl SignedEntries {
         // Read the checkpoint first. The journal only grows, so it will contain all that the checkpoint covers.
         let path = directory.join(CHECKPOINT);
         let own = Checkpoint::read(&path, key).map_err(VerifyError::checkpoint(&path))?;
+
         let shards = shards::find(directory, elsewhere).map_err(VerifyError::at)?;
         let given = elsewhere.iter().filter_map(|shard| {
             let path = shard.join(CHECKPOINT);
@@ -124,6 +126,7 @@ impl SignedEntries {
             (path, own),
             closing::last(&shards, key).into_iter().chain(given),
         );
+
         let entries = Entries::of(shards, directory)?;
         let journal = entries.reader.journal();
         if journal.origin() != key.origin().as_str() {
@@ -132,6 +135,7 @@ impl SignedEntries {
                 expected: key.origin().to_string(),
             });
         }
+
         // The signature also covers a later shard's summary of the earlier entries.
         let tree = journal.before().clone();
         Ok(Self {
@@ -166,6 +170,7 @@ impl SignedEntries {
         while self.next_entry()?.is_some() {
             progress(self.progress());
         }
+
         let mut behind = Self::open(&self.directory, &self.key, &self.elsewhere)?;
         behind.signed = self.signed.clone();
         Ok(VerifiedEntries {
@@ -184,7 +189,8 @@ impl SignedEntries {
         &self.signed.1
     }
 
-    /// Anything newer than the file `checkpoint` as it is now. A live log may have grown meanwhile.
+    /// Reports a checkpoint that is newer than the file `checkpoint`. Rereads that file, because a live log may have
+    /// grown meanwhile.
     pub fn outdated(&self) -> Option<Outdated> {
         let now = Checkpoint::read(&self.directory.join(CHECKPOINT), &self.key).ok()?;
         let (covers, size) = (now.head().size, self.checkpoint().head().size);
@@ -199,12 +205,14 @@ impl SignedEntries {
     pub fn unsigned_tail(&self) -> Result<u64, VerifyError> {
         let read = self.entries.reader.journal();
         let (first, index, offset) = (read.before().size(), read.index(), read.offset());
+
         let mut shards = shards::find(&self.directory, &self.elsewhere).map_err(VerifyError::at)?;
         shards.retain(|shard| shard.first >= first);
         let mut rest = LogReader::of(shards).map_err(VerifyError::at)?;
         if rest.journal().length() < offset {
             return Ok(0);
         }
+
         rest.go_to(index, offset, read.last_time())
             .map_err(VerifyError::at)?;
         loop {
@@ -234,6 +242,7 @@ impl SignedEntries {
             let signed = slice::from_ref(signed);
             blame::name_entry(error, &self.directory, &self.elsewhere, signed)
         };
+
         let read = self.tree.size();
         let of_size = |signed: &&(PathBuf, Checkpoint)| signed.1.head().size == read;
         let is_read = self.checkpoint().head().size <= read;
@@ -249,13 +258,16 @@ impl SignedEntries {
             };
             return Err(name(differs, signed));
         }
+
         if is_read {
             return Ok(None);
         }
+
         if self.entries.reader.journal().is_at_end() {
             // The journal may have grown or been closed since it was opened.
             self.entries.look_again()?;
         }
+
         let error = match self.entries.reader.step() {
             Ok(Step::Entry(entry)) => {
                 self.tree.push_leaf(leaf_hash(entry.bytes));
@@ -298,7 +310,7 @@ fn later(
 /// entry twice.
 #[derive(Debug)]
 pub struct VerifiedEntries {
-    /// Has always read up to the checkpoint.
+    /// The reader that verifies. It has always read up to the checkpoint.
     ahead: SignedEntries,
     behind: SignedEntries,
 }
@@ -355,10 +367,12 @@ impl VerifiedEntries {
         let path = self.ahead.directory.join(CHECKPOINT);
         let latest = Checkpoint::read(&path, &self.ahead.key);
         let latest = latest.map_err(VerifyError::checkpoint(&path))?;
+
         let (known, found) = (self.ahead.checkpoint().head(), latest.head());
         if found.size < known.size || found == known {
             return Ok(());
         }
+
         let latest = (path, latest);
         self.ahead.go_on_to(latest.clone())?;
         while self.ahead.next_entry()?.is_some() {}

@@ -101,6 +101,7 @@ impl Filter {
         if (&self.customer, &self.holder, self.outcome) == (&None, &None, None) {
             return true;
         }
+
         let fields = entry.fields();
         let customer = fields.get("customer").and_then(Value::as_str);
         (self.customer.is_none() || self.customer.as_deref() == customer)
@@ -134,6 +135,7 @@ pub fn holders(fields: &Map<String, Value>) -> Vec<&str> {
             }
         }
     }
+
     let mut found = Vec::new();
     collect(fields, &mut found);
     found

@@ -35,6 +35,7 @@ impl LogKeyFile {
         let mut digits = Zeroizing::new([0; 64]);
         let key = base16ct::lower::encode_str(self.key.to_bytes().as_slice(), digits.as_mut())
             .expect("a log key has 32 bytes");
+
         // Allocate once: a string that grows leaves copies of the secret behind.
         let mut text = Zeroizing::new(String::with_capacity(MAX_LOG_KEY_FILE));
         for part in [
@@ -57,6 +58,7 @@ impl LogKeyFile {
         if text.len() > MAX_LOG_KEY_FILE {
             return Err(LogKeyFileError);
         }
+
         let fields: Fields = serde_json::from_str(text).map_err(|_| LogKeyFileError)?;
         let mut key = Zeroizing::new([0; 32]);
         if fields.key.len() != 64
@@ -64,6 +66,7 @@ impl LogKeyFile {
         {
             return Err(LogKeyFileError);
         }
+
         let file = Self {
             origin: fields.log.parse().map_err(|_| LogKeyFileError)?,
             key: LogKey::from_bytes(&key),

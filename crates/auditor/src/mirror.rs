@@ -16,9 +16,9 @@ use audit::{Checkpoint, VerifierKey};
 /// How a log relates to its earlier copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mirrored {
-    /// It has all that the copy had, or there was no copy.
+    /// The log has all that the copy had, or there was no copy.
     Continued,
-    /// It is another log, or the copy is damaged. The copy may be the only record of its entries.
+    /// The copy is of another log, or is damaged. It may be the only record of its entries.
     Departed,
 }
 
@@ -85,7 +85,7 @@ fn verify_copy(
     let mut options = VerifyOptions::default();
     if let Some(copied) = copied {
         let shards = shards::find(copy, &[]).map_err(VerifyError::at)?;
-        // A header is not signed, so it serves as the start only where `copied` vouches for it.
+        // A header is not signed, so it serves as the start only where `copied` covers it.
         options.from = shards
             .into_iter()
             .find(is_fresh)
@@ -97,13 +97,15 @@ fn verify_copy(
     verify(copy, key, options).map(drop)
 }
 
-/// In this order, the journal has all that the checkpoint and the tiles cover, and the shards reach up to the journal.
+/// Copies the files of a live log. The order ensures that the journal has all that the checkpoint and the tiles cover,
+/// and that the shards reach up to the journal.
 fn snapshot(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(to)?;
     let fixed = |name: &str| {
         let earlier = earlier.map(|earlier| earlier.join(name));
         copy_fixed(&from.join(name), earlier.as_deref(), &to.join(name))
     };
+
     copy(&from.join(CHECKPOINT), &to.join(CHECKPOINT))?;
     fixed(TILES)?;
     copy(&from.join(JOURNAL), &to.join(JOURNAL))?;
@@ -122,6 +124,7 @@ fn copy_fixed(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> 
                 false => copy(from, to),
             };
         }
+
         DirBuilder::new().mode(0o700).create(to)?;
         for entry in fs::read_dir(from)? {
             let name = entry?.file_name();
@@ -132,6 +135,7 @@ fn copy_fixed(from: &Path, earlier: Option<&Path>, to: &Path) -> io::Result<()> 
         }
         Ok(())
     };
+
     match copy_it() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         outcome => outcome,

@@ -87,6 +87,7 @@ impl InclusionProof {
         if index >= size {
             return Err(ProveError::NotCovered { index, size });
         }
+
         let mut tiles = TileReader::new(directory, size);
         let proof = Self {
             entry: entry(&mut tiles)?,
@@ -97,6 +98,7 @@ impl InclusionProof {
         if proof.root(size) == Some(root) {
             return Ok(proof);
         }
+
         // If the tile's own leaf hash leads to the root, the sibling hashes are good and the entry is at fault.
         let leaf = tiles.leaf(index)?;
         let signed = merkle::root_of_inclusion(leaf, index, size, &proof.hashes);
@@ -126,6 +128,7 @@ impl InclusionProof {
                 size,
             });
         }
+
         let said = entry::decode(&self.entry)?.index;
         match said == self.index {
             true => Ok(checkpoint),
@@ -145,6 +148,7 @@ impl InclusionProof {
             Some(line) if line.starts_with(OLD) => return Err(ProofError::OfGrowth),
             _ => return Err(ProofError::Form("a valid first line")),
         }
+
         let extra = lines.next().and_then(|line| line.strip_prefix("extra "));
         let extra = extra.ok_or(ProofError::Form("the line `extra` with the entry"))?;
         let proof = Self {
@@ -199,6 +203,7 @@ impl ConsistencyProof {
                 new: head.size,
             });
         }
+
         let mut tiles = TileReader::new(directory, head.size);
         let proof = Self {
             old: old.size,
@@ -208,6 +213,7 @@ impl ConsistencyProof {
         if merkle::is_consistent(old, head, &proof.hashes) {
             return Ok(proof);
         }
+
         // Either the log was forked or a tile is wrong. A fork is a serious accusation, so check every leaf first.
         let mut tiles = TileReader::new(directory, head.size);
         let (mut tree, mut was) = (Tree::default(), Tree::default().head());
@@ -217,6 +223,7 @@ impl ConsistencyProof {
                 was = tree.head();
             }
         }
+
         Err(match (tree.head() == head, was == old) {
             (false, _) => ProveError::Unsigned { size: head.size },
             (true, false) => ProveError::Fork {
@@ -249,6 +256,7 @@ impl ConsistencyProof {
                 expected: old.size,
             });
         }
+
         let checkpoint = Checkpoint::open(&self.note, key)?;
         match merkle::is_consistent(old, checkpoint.head(), &self.hashes) {
             true => Ok(checkpoint),
@@ -266,6 +274,7 @@ impl ConsistencyProof {
         if lines.peek() == Some(&INCLUSION) {
             return Err(ProofError::OfEntry);
         }
+
         Ok(Self {
             old: number(lines.next(), OLD)?,
             hashes: hashes(lines)?,

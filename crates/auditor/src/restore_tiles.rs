@@ -23,6 +23,7 @@ pub fn restore_tiles(
     progress: Option<&mut dyn FnMut(Progress)>,
 ) -> Result<u64, RestoreTilesError> {
     let _lock = lock_journal(&directory.join(JOURNAL)).map_err(Box::new)?;
+
     let options = VerifyOptions {
         shards: shards.to_vec(),
         progress,
@@ -33,6 +34,7 @@ pub fn restore_tiles(
         Ok(_) | Err(VerifyError::Tile(_) | VerifyError::ArchivedTile(_)) => {}
         Err(error) => return Err(error.into()),
     }
+
     let own = shards::find(directory, &[]).map_err(VerifyError::at)?;
     let mut entries = SignedEntries::open(directory, key, shards)?;
     if entries.begin() > 0 {
@@ -40,6 +42,7 @@ pub fn restore_tiles(
             begin: entries.begin(),
         });
     }
+
     let mut writer = TileWriter::new(directory).without_bundles_before(own[0].first);
     while let Some(entry) = entries.next_entry()? {
         let at_shard_end = entry.event == "shard-opened";
@@ -50,6 +53,7 @@ pub fn restore_tiles(
         }
         writer.push(entry.bytes).map_err(RestoreTilesError::Write)?;
     }
+
     writer
         .finish(writer.size())
         .map_err(RestoreTilesError::Write)?;

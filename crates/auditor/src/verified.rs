@@ -23,7 +23,7 @@ use audit::{Checkpoint, TileError, TreeHead, VerifierKey};
 /// A journal that is read from its first entry.
 pub(crate) struct Start {
     path: PathBuf,
-    /// The tree that it continues.
+    /// The tree that the journal continues.
     before: Tree,
     /// The previous shard's closing checkpoint, if available.
     closing: Option<PathBuf>,
@@ -44,8 +44,8 @@ impl Start {
     }
 
     /// Checks the first entry of the journal that follows `tree`. That entry holds the note that closed the previous
-    /// shard. Every later checkpoint vouches for the note, even if the key that signed it is gone. If the entry is not
-    /// among the `covered` ones, the note's own signature must be valid.
+    /// shard. Every later checkpoint authenticates the note, even if the key that signed it is gone. If the entry is
+    /// not among the `covered` ones, the note's own signature must be valid.
     fn check(
         &self,
         key: &VerifierKey,
@@ -56,6 +56,7 @@ impl Start {
         if self.before != *tree {
             return Err(self.not_continued(key, tree));
         }
+
         let note = check_first(leaf.entry.bytes, tree).map_err(|fault| leaf.bad(fault))?;
         if let Some(note) = &note
             && covered < tree.size()
@@ -66,6 +67,7 @@ impl Start {
             };
             Checkpoint::open(note, key).map_err(refused)?;
         }
+
         let Some(path) = &self.closing else {
             return Ok(());
         };
@@ -84,6 +86,7 @@ impl Start {
             let head = Checkpoint::read(path, key).ok()?.head();
             (head.size == size && head.root != found).then_some((path, head.root))
         });
+
         match closing {
             Some((path, signed)) => VerifyError::Differs {
                 path: path.clone(),
@@ -156,11 +159,13 @@ impl<'a> Verified<'a> {
     ) -> Result<(), VerifyError> {
         let before = reader.journal().before();
         let is_here = before.size() == begin;
+
         if self.tiles.is_some() {
             let passed = self.pass_by_tiles(directory, begin);
             if self.tree == *before || !is_here {
                 return passed;
             }
+
             // Trust the header for now, since a signature will test it. If the header is right, the tiles are wrong.
             let differ = || TileError::Differ {
                 directory: directory.to_owned(),
@@ -173,6 +178,7 @@ impl<'a> Verified<'a> {
             self.tree = before.clone();
             return self.compare();
         }
+
         if begin == 0 {
             return Ok(());
         }
@@ -180,6 +186,7 @@ impl<'a> Verified<'a> {
             let path = directory.join(audit::tile::TILES);
             return Err(TileError::Missing { path }.into());
         }
+
         let missed =
             |(_, checkpoint): &&(PathBuf, Checkpoint)| (1..begin).contains(&checkpoint.head().size);
         if let Some((path, checkpoint)) = self.checkpoints.iter().find(missed) {
@@ -189,6 +196,7 @@ impl<'a> Verified<'a> {
                 begin,
             });
         }
+
         self.tree = before.clone();
         self.compare()
     }
@@ -213,10 +221,12 @@ impl<'a> Verified<'a> {
             .partition_point(|start| start.before.size() < leaf.entry.index);
         let start = self.starts.get(next);
         let start = start.filter(|start| start.before.size() == leaf.entry.index);
+
         let begins = start.is_some() && leaf.entry.index > 0;
         self.story
             .next(Place::of(leaf.entry.event), begins)
             .map_err(|fault| leaf.bad(fault))?;
+
         if let Some(start) = start {
             if start.path != leaf.journal {
                 return Err(VerifyError::CutShard {
@@ -228,6 +238,7 @@ impl<'a> Verified<'a> {
             }
             start.check(key, leaf, &self.tree, self.covered())?;
         }
+
         self.add(leaf.hash, Some(leaf.entry.bytes));
         self.compare()
     }
@@ -269,6 +280,7 @@ impl<'a> Verified<'a> {
                 });
             }
         }
+
         if let Some(fault) = self.tile_fault {
             return Err(fault.into());
         }
@@ -281,6 +293,7 @@ impl<'a> Verified<'a> {
         if !self.sizes.contains(&self.tree.size()) {
             return Ok(());
         }
+
         for (path, checkpoint) in self.checkpoints {
             let TreeHead { size, root: signed } = checkpoint.head();
             if size != self.tree.size() {
@@ -296,6 +309,7 @@ impl<'a> Verified<'a> {
                 });
             }
         }
+
         Ok(())
     }
 }

@@ -111,6 +111,7 @@ pub fn verify(
     options.shards = shards_in(&options.shards)?;
     let own = read_checkpoint(directory.join(CHECKPOINT), key)?;
     let (shards, contradiction) = find(directory, &options.shards)?;
+
     let mut checkpoints = vec![own];
     checkpoints.append(&mut options.known);
     let seen = checkpoints.len() - 1;
@@ -118,12 +119,14 @@ pub fn verify(
         checkpoints.extend(closing(shard, key)?);
     }
     checkpoints.extend(closing::last(&shards, key));
+
     // Always read supplied shards, even if they were verified before.
     let from = match &options.from {
         Some((_, from)) if options.shards.is_empty() => from.head().size,
         _ => 0,
     };
     checkpoints.extend(options.from);
+
     let reading = Reading {
         directory,
         key,
@@ -139,6 +142,7 @@ pub fn verify(
     let report = report.map_err(|error| {
         blame::name_entry(error, directory, reading.elsewhere, &reading.checkpoints)
     })?;
+
     contradiction.map_or(Ok(report), Err)
 }
 
@@ -158,7 +162,7 @@ fn find(
 }
 
 /// The checkpoint that closed a shard. `None` if no known key signed it: its HSM has since been removed, and the next
-/// shard vouches for it.
+/// shard authenticates it.
 fn closing(shard: &Path, key: &VerifierKey) -> Result<Option<(PathBuf, Checkpoint)>, VerifyError> {
     match read_checkpoint(shard.join(CHECKPOINT), key) {
         Err(error) if error.is_unsigned() => Ok(None),
@@ -219,6 +223,7 @@ impl Reading<'_> {
         let oldest = (shards[0].first > 0 && is_whole_log(directory))
             .then(|| shards[0].first_time().ok())
             .flatten();
+
         let passed = shards.iter().skip(1).take_while(|next| next.first <= from);
         shards.drain(..passed.count());
         let begin = from.max(shards[0].first);
@@ -226,6 +231,7 @@ impl Reading<'_> {
         let count = shards.len();
         let total = shards::total_bytes(&shards).map_err(VerifyError::at)?;
         let starts = Start::of(&shards, begin);
+
         let mut reader = LogReader::of(shards).map_err(VerifyError::at)?;
         if reader.journal().origin() != self.key.origin().as_str() {
             return Err(VerifyError::OtherOrigin {
@@ -233,6 +239,7 @@ impl Reading<'_> {
                 expected: self.key.origin().to_string(),
             });
         }
+
         let tiles = TileCheck::new(directory, self.own().size, bundles_from);
         let mut state = Verified::new(&self.checkpoints, tiles, starts);
         state.compare()?;
@@ -241,6 +248,7 @@ impl Reading<'_> {
             return Ok(None);
         }
         passed?;
+
         reader.skip_to(begin).map_err(VerifyError::at)?;
         let call = progress.as_deref_mut();
         let watch = Watch::new(call.map(|call| call as &mut dyn FnMut(Progress)), total);
@@ -251,6 +259,7 @@ impl Reading<'_> {
             history.take(leaf.entry.index, act, leaf.entry.bytes);
             state.push(self.key, leaf)
         })?;
+
         let (size, signed) = (state.size(), self.latest().1.head());
         let tiles = state.finish(read.torn, || reader.has_grown());
         let tiles = tiles.map_err(|error| match error {
@@ -260,6 +269,7 @@ impl Reading<'_> {
             VerifyError::Tile(fault) if bundles_from > 0 => VerifyError::ArchivedTile(fault),
             error => error,
         })?;
+
         let tiles = match tiles {
             None if is_whole_log(directory) => {
                 let path = directory.join(TILES);
@@ -276,10 +286,12 @@ impl Reading<'_> {
             }
             tiles => tiles.unwrap_or_default(),
         };
+
         let first = read.first;
         let mut strays = strays(directory);
         strays.extend(tiles.strays);
         strays.sort();
+
         let last = reader.journal().last_time();
         Ok(Some(VerifyReport {
             origin: self.key.origin().to_string(),
@@ -329,10 +341,12 @@ impl Reading<'_> {
         }
     }
 
-    /// Anything newer than the file `checkpoint` as it is now. A live log may have grown meanwhile.
+    /// Reports a checkpoint or tile that is newer than the file `checkpoint`. Rereads that file, because a live log may
+    /// have grown meanwhile.
     fn outdated(&self, largest_tile: Option<(PathBuf, u64)>) -> Option<Outdated> {
         let now = Checkpoint::read(&self.checkpoints[0].0, self.key).ok()?;
         let covers = now.head().size;
+
         let (path, latest) = self.latest();
         let latest = (path.clone(), latest.head().size);
         let (newer, size) = largest_tile
@@ -371,6 +385,7 @@ fn strays(directory: &Path) -> Vec<PathBuf> {
             .trim_end_matches(".new")
             .to_owned()
     };
+
     let own = [JOURNAL, CHECKPOINT, RESERVE, BLOCKED, TILES, SHARDS];
     let (shards, mut strays): (Vec<_>, Vec<_>) = list(&directory.join(SHARDS))
         .partition(|path| name(path).bytes().all(|byte| byte.is_ascii_digit()));

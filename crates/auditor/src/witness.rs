@@ -46,6 +46,7 @@ impl WitnessKey {
             if name != self.name.as_str() || id != self.key_id() {
                 continue;
             }
+
             let (time, signature) = signature
                 .split_first_chunk::<8>()
                 .ok_or(CosignatureError::Wrong)?;
@@ -54,11 +55,13 @@ impl WitnessKey {
                 .checked_mul(1_000)
                 .ok_or(CosignatureError::Wrong)
                 .map(Timestamp::from_unix_millis)?;
+
             UnparsedPublicKey::new(&ED25519, &self.key)
                 .verify(message(seconds, text).as_bytes(), signature)
                 .map_err(|_| CosignatureError::Wrong)?;
             latest = latest.max(Some(time));
         }
+
         latest.ok_or_else(|| CosignatureError::None {
             witness: self.name.to_string(),
         })
@@ -184,6 +187,7 @@ impl WitnessSecret {
         if let Some(last) = last {
             self.examine(new, last, proof, now)?;
         }
+
         let (text, _) = note::parts(new.note())?;
         let seconds = now.unix_seconds();
         let signature = self.pair().sign(message(seconds, text).as_bytes());
@@ -196,6 +200,7 @@ impl WitnessSecret {
             ]
             .concat(),
         );
+
         let cosigned = new.with_signature(&format!("\u{2014} {} {line}\n", self.name));
         match cosigned.note().len() <= MAX_NOTE_BYTES {
             true => Ok(cosigned),
@@ -214,6 +219,7 @@ impl WitnessSecret {
         if now.unix_seconds() < time.unix_seconds() {
             return Err(WitnessError::ClockBack { last: time, now });
         }
+
         let (last, head) = (last.head(), new.head());
         if head.size < last.size {
             return Err(WitnessError::Smaller {
@@ -230,6 +236,7 @@ impl WitnessSecret {
         if last.size == 0 {
             return Ok(());
         }
+
         let (proof, key) = proof.ok_or(WitnessError::NoProof {
             last: last.size,
             new: head.size,

@@ -37,6 +37,7 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
     if let Some(key) = unknown_key::<T>(&table) {
         return Err(Mistake::unknown(key, field_names::<T>()));
     }
+
     toml::from_str(text).map_err(|error| match unknown_within(error.message()) {
         Some((value, known)) if is_about_a_value(&error, value, &table) => {
             let hint = meant(value, &known).map(|meant| format!("; did you mean `{meant}`?"));
@@ -59,6 +60,7 @@ fn is_about_a_value(error: &toml::de::Error, name: &str, table: &toml::Table) ->
             other => other.as_str() == Some(name),
         }
     }
+
     error.message().starts_with("unknown variant") && table.values().any(|one| holds(one, name))
 }
 

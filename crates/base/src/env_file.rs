@@ -60,6 +60,7 @@ impl EnvFile {
             number += rest[..rest.len() - after.len()].matches('\n').count();
             rest = after;
         }
+
         Ok(file)
     }
 
@@ -83,6 +84,7 @@ impl EnvFile {
         let Some(value) = Value::take(&mut rest) else {
             return (next, Some("a quote is never closed; the line is ignored"));
         };
+
         let mut later_lines = text[..text.len() - rest.as_str().len()].lines().skip(1);
         let warning = match (value.has_shell_syntax, is_exported) {
             _ if later_lines.any(is_an_assignment) => Some(
@@ -98,6 +100,7 @@ impl EnvFile {
                 return (rest.as_str(), Some(what));
             }
         };
+
         self.variables.insert(name.to_owned(), value.text);
         (rest.as_str(), warning)
     }
@@ -173,6 +176,7 @@ impl Value {
                 without_trailing_blanks = self.text.len();
             }
         }
+
         self.text.truncate(without_trailing_blanks);
     }
 }

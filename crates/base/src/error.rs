@@ -43,7 +43,7 @@ type Any = Box<dyn StdError + Send + Sync>;
 pub struct Error {
     exit: Exit,
     inner: Any,
-    /// Without one, the causes are those of `inner`.
+    /// If this is `None`, the causes are those of `inner`.
     cause: Option<Any>,
     remedy: Option<String>,
 }
@@ -194,6 +194,7 @@ pub fn causes(error: &dyn StdError) -> String {
         }
         cause = error.source();
     }
+
     text
 }
 

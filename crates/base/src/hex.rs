@@ -76,9 +76,11 @@ fn decode<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
         }
         values
     };
+
     if digits.len() != 2 * N {
         return None;
     }
+
     let mut seen = 0;
     let bytes = std::array::from_fn(|at| {
         let [high, low] = [2 * at, 2 * at + 1].map(|at| VALUES[usize::from(digits[at])]);

@@ -52,6 +52,7 @@ impl<L> Listener<L> {
         if is_at(&self.path, &self.file) {
             return Ok(false);
         }
+
         if !self.lock.is_in_place() {
             self.lock = Lock::beside(&self.path)?;
         }
@@ -133,6 +134,7 @@ fn listen<L>(
     adopt: fn(UnixListener) -> io::Result<L>,
 ) -> Result<(L, Metadata), BindError> {
     remove_stale(path)?;
+
     let bind = || {
         let listener = UnixListener::bind(path)?;
         fs::set_permissions(path, Permissions::from_mode(mode))?;
@@ -150,6 +152,7 @@ fn remove_stale(path: &Path) -> Result<(), BindError> {
     if !found.file_type().is_socket() {
         return Err(BindError::NotASocket(path.to_owned()));
     }
+
     let user = rustix::process::geteuid();
     let may_remove = user.is_root() || found.uid() == user.as_raw();
     match UnixStream::connect(path).map_err(|error| error.kind()) {
@@ -189,6 +192,7 @@ impl Lock {
                 .open(&path)
                 .map_err(failed)?;
             let opened = file.metadata().map_err(failed)?;
+
             // A killed process leaves the file. After a start by root, the directory's owner must still be able to
             // open it. A file with a second name could be anybody's.
             if let Some((user, group)) = raw::other_owner(raw::directory(socket))
@@ -196,6 +200,7 @@ impl Lock {
             {
                 let _ = fchown(&file, Some(user), Some(group));
             }
+
             match file.try_lock() {
                 Ok(()) if is_at(&path, &opened) => return Ok(Self { path, file }),
                 // The last holder removed the file after we opened it, so this lock keeps nobody out.

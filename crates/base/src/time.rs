@@ -84,17 +84,20 @@ fn parse(text: &[u8]) -> Option<Timestamp> {
     if !fits {
         return None;
     }
+
     let number = |from: usize, to: usize| {
         text[from..to]
             .iter()
             .fold(0_u16, |value, digit| value * 10 + u16::from(digit - b'0'))
     };
     let small = |from: usize| number(from, from + 2) as u8;
+
     let month = Month::try_from(small(5)).ok()?;
     let date = Date::from_calendar_date(i32::from(number(0, 4)), month, small(8)).ok()?;
     let moment = date
         .with_hms_milli(small(11), small(14), small(17), number(20, 23))
         .ok()?;
+
     let seconds = u64::try_from(moment.assume_utc().unix_timestamp()).ok()?;
     Some(Timestamp(seconds * 1000 + u64::from(number(20, 23))))
 }
@@ -116,6 +119,7 @@ fn parse_argument(text: &str, millis_into_day: u64) -> Result<Timestamp, &'stati
     let text = text.replace(" UTC", "Z").replace(',', ".");
     let (day, time) = text.split_once(['T', ' ']).unwrap_or((&text, "00:00Z"));
     let is_from_a_report = text.contains(' ') && time.len() == "HH:MM:SS".len();
+
     let (clock, zone) = match time.find(['Z', '+', '-']) {
         Some(at) => time.split_at(at),
         None if is_from_a_report => (time, "Z"),

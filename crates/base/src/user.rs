@@ -37,12 +37,14 @@ impl TryFrom<String> for User {
         if let Ok(uid) = name.parse() {
             return Ok(Self { name, uid });
         }
+
         let passwd = fs::read_to_string("/etc/passwd")
             .map_err(|e| format!("cannot look up user `{name}`: /etc/passwd: {e}"))?;
         let uid = passwd.lines().find_map(|line| {
             let mut fields = line.split(':');
             (fields.next() == Some(&name)).then(|| fields.nth(1)?.parse().ok())?
         });
+
         match uid {
             Some(uid) => Ok(Self { name, uid }),
             None => Err(format!("user `{name}` is not in /etc/passwd")),

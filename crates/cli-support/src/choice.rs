@@ -1,4 +1,4 @@
-//! Which site a command line means: the one that it names, or else the only one that fits.
+//! Which instance a command line means: the one that it names, or else the only one that fits.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use crate::{Kind, Site};
 
-/// The heading in `--help` of the flags that name a site's files one by one.
+/// The heading in `--help` of the flags that name an instance's files one by one.
 pub const BY_PATH: &str = "For files that are not in /etc/dta";
 
 /// The help of `[NAME]` for a command that uses [`SiteArgs::find_any`].
@@ -19,7 +19,7 @@ pub const ONE_DTA: &str = "The D-TA [default: the only one on this machine]";
 const FLAG: &str = "site";
 const ARGUMENT: &str = "site_name";
 
-// `--root` alone, for a command that makes a site. A doc comment would become that command's help.
+// `--root` alone, for a command that creates an instance. A doc comment would become that command's help.
 #[derive(Clone, Debug, Args)]
 pub struct RootArgs {
     /// Everything is under this directory, and owned by you. Does not need root.
@@ -27,7 +27,7 @@ pub struct RootArgs {
     pub root: PathBuf,
 }
 
-/// `--site` and `--root`, for a command that acts on a site.
+/// `--site` and `--root`, for a command that acts on an instance.
 #[derive(Clone, Debug)]
 pub struct SiteArgs {
     pub name: Option<String>,
@@ -43,18 +43,18 @@ pub fn name_argument(help: &'static str) -> Arg {
 }
 
 impl SiteArgs {
-    /// Whether the command line says anything about a site. That wins over the environment.
+    /// Whether the command line says anything about an instance. That wins over the environment.
     pub fn is_given(&self) -> bool {
         self.name.is_some() || self.root != Path::new("/")
     }
 
-    /// What a suggested verb needs in order to mean the same site, such as ` east`.
+    /// The arguments that a suggested command needs in order to mean the same instance, such as ` east`.
     pub fn again(&self) -> String {
         let name = self.name.as_ref().map(|name| format!(" {name}"));
         name.unwrap_or_default() + &Site::at("", &self.root).root_flag()
     }
 
-    /// The site of this kind.
+    /// The instance of this kind.
     pub fn find(&self, kind: Kind) -> Result<Site> {
         self.among(kind.noun(), |site| site.has(kind.role()))
     }
@@ -67,11 +67,12 @@ impl SiteArgs {
             Some(only) if all.is_empty() && self.name.is_none() => only,
             _ => self.among("site", |site| site.kind().is_some())?,
         };
+
         let kind = site.kind().unwrap_or(Kind::Dta);
         Ok((site, kind))
     }
 
-    /// The named site or the only one, among those that are `fit`. Messages call such a site a `noun`.
+    /// The named instance or the only one, among those that pass `is_fit`. Messages call such an instance a `noun`.
     pub fn among(&self, noun: &str, is_fit: impl Fn(&Site) -> bool) -> Result<Site> {
         let mut all = Site::directories(&self.root);
         all.retain(is_fit);

@@ -18,6 +18,7 @@ pub fn confirm(is_given: bool, question: &str, otherwise: &str) -> Result {
     if is_given {
         return Ok(());
     }
+
     CONSENT.check()?;
     if !console::ask_yes(question)? {
         return Err(refused("you said no").remedy_is(otherwise));
@@ -31,6 +32,7 @@ pub fn confirm_or_warn(is_given: bool, fact: &str, question: &str, otherwise: &s
         console::print_complaint("warning: ", &format!("{fact} {question}"));
         return Ok(());
     }
+
     console::print_complaint("", fact);
     confirm(false, question, otherwise)
 }

@@ -1,4 +1,4 @@
-//! Writes a site's files, and gives them their owners.
+//! Writes an instance's files, and gives them their owners.
 
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 use crate::{COPIER, Site};
 
 impl Site {
-    /// A site that is about to be written, for services that run as `users`.
+    /// An instance that is about to be written, for services that run as `users`.
     pub fn new(name: &str, root: &Path, users: &[&str]) -> Result<Self> {
         let site = Self::at(name, root);
         if site.is_system && !geteuid().is_root() {
@@ -26,9 +26,11 @@ impl Site {
             )
             .remedy_is("run it with sudo, or try it in a directory of your own with --root DIR"));
         }
+
         for user in users {
             site.account(user)?;
         }
+
         use_usual_umask();
         Ok(site)
     }
@@ -41,10 +43,12 @@ impl Site {
                 crate::console::say(&format!("wrote {}", path.display()));
             }
         }
+
         if self.has_systemd() {
             let reload = Command::new("systemctl").arg("daemon-reload").status();
             reload.map_err(failed)?;
         }
+
         Ok(())
     }
 
@@ -66,6 +70,7 @@ impl Site {
             );
             return Err(Error::new(Exit::Conflict, what).remedy_is(remedy));
         }
+
         Ok(())
     }
 
@@ -100,6 +105,7 @@ impl Site {
             failed(format!("there is no user {user}"))
                 .remedy_is("install the package, which `make package` builds")
         };
+
         self.is_system
             .then(|| found().ok_or_else(missing))
             .transpose()
@@ -115,6 +121,7 @@ impl Site {
         let Some((uid, gid)) = self.account(user)? else {
             return Ok(());
         };
+
         let mut chown = Command::new("chown");
         match chown
             .args(["-RP", &format!("{uid}:{gid}"), "--"])
@@ -168,11 +175,13 @@ impl Site {
         let Some((uid, gid)) = self.account(user)?.filter(|_| geteuid().is_root()) else {
             return work();
         };
+
         let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
         let copiers = self
             .account(COPIER)
             .unwrap_or_default()
             .map(|(_, gid)| Gid::from_raw(gid));
+
         let as_that_user = || {
             set_thread_groups(copiers.as_slice())
                 .and_then(|()| set_thread_res_gid(gid, gid, gid))
@@ -180,11 +189,12 @@ impl Site {
                 .map_err(|error| failed(format!("cannot act as {user}: {error}")))?;
             work()
         };
+
         let ended = std::thread::scope(|scope| scope.spawn(as_that_user).join());
         ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    /// Makes a directory that can only be this site's, or gives it back to `user`.
+    /// Creates a directory that can only be this instance's, or gives it back to `user`.
     pub fn own_directory(&self, path: &Path, user: &str) -> Result {
         if !entries(path).is_empty() && !self.is_owner(path, user) {
             self.give_all(path, user)?;
@@ -192,10 +202,11 @@ impl Site {
         self.private_directory(path, user)
     }
 
-    /// Never takes over a directory that holds another user's files.
+    /// Creates a private directory for `user`. Never takes over a directory that holds another user's files.
     pub fn private_directory(&self, path: &Path, user: &str) -> Result {
         fs::create_dir_all(path).map_err(at(path))?;
         fs::read_dir(path).map_err(at(path))?;
+
         if entries(path).is_empty() {
             fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(at(path))?;
             return self.give(path, user);
@@ -203,6 +214,7 @@ impl Site {
         if self.is_owner(path, user) {
             return Ok(());
         }
+
         let what = format!(
             "{} is not empty and does not belong to {user}",
             path.display()
@@ -258,6 +270,7 @@ pub fn can_read(user: &str, path: &Path) -> bool {
         ])
         .arg(path)
         .status();
+
     let real = path.canonicalize().unwrap_or_default();
     let is_hidden = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"]
         .iter()

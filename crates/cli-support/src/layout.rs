@@ -1,4 +1,4 @@
-//! Where a site's files, sockets and units are. The package's units expect the same places.
+//! Where an instance's files, sockets and units are. The package's units expect the same places.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,19 +8,19 @@ use serde::{Deserialize, Serialize};
 use crate::files::entries;
 
 pub const VERIFIER: &str = "dta-verifier";
-/// This user runs the site's own command that copies the backup folder, and its group may read that folder.
+/// This user runs the instance's off-site backup command, and its group may read the backup folder.
 pub const COPIER: &str = "dta-copy";
-/// In a site's directory: the site's own program, which copies the backup folder off the machine.
+/// In an instance's directory: the operator's own program, which copies the backup folder off the machine.
 pub const COPY_COMMAND: &str = "copy-backup";
-/// This file is in a site's directory from the beginning of a ceremony until its records are verified.
+/// This file is in an instance's directory from the beginning of a ceremony until its records are verified.
 pub const FOUNDING: &str = "founding";
-/// This file is in a site's directory while a restore is under way.
+/// This file is in an instance's directory while a restore is under way.
 pub const RESTORING: &str = "restoring";
-/// Below the root, every usual path of a site begins with one of these texts.
+/// Below the root, every default path of an instance begins with one of these texts.
 pub const PLACES: [&str; 4] = [ETC, "var/lib/dta", "var/backups/dta", "run/dta"];
 
 const ETC: &str = "etc/dta";
-/// A directory is a site's if it configures one of these processes.
+/// A directory is an instance's if it configures one of these processes.
 const ROLES: [&str; 5] = ["hsm", "authority", "proxy", "verifier", "portal"];
 /// The first D-TA's authority serves its metrics here, its proxy on the next port, and so on.
 const FIRST_MONITOR_PORT: u16 = 9_464;
@@ -36,7 +36,7 @@ pub enum Kind {
 impl Kind {
     pub const ALL: [Self; 2] = [Self::Dta, Self::Login];
 
-    /// What messages call a site of this kind.
+    /// What messages call an instance of this kind.
     pub fn noun(self) -> &'static str {
         match self {
             Self::Dta => "D-TA",
@@ -60,7 +60,7 @@ impl Kind {
         }
     }
 
-    /// The users of the services that every site of this kind has.
+    /// The users of the services that every instance of this kind has.
     pub fn users(self) -> &'static [&'static str] {
         match self {
             Self::Dta => &["dta-hsm", "dta-authority", "dta-proxy"],
@@ -84,7 +84,7 @@ impl Kind {
 /// One D-TA or login on this machine. It need not exist yet.
 #[derive(Clone, Debug)]
 pub struct Site {
-    /// A site whose files lie in `/etc/dta` itself has that path as its name.
+    /// An instance whose files lie in `/etc/dta` itself has that path as its name.
     pub name: String,
     pub root: PathBuf,
     /// Whether each process runs as its own user.
@@ -100,14 +100,14 @@ impl Site {
         }
     }
 
-    /// Every site that configures a process below the absolute path `root`, by name.
+    /// Every instance that configures a process below the absolute path `root`, by name.
     pub fn all(root: &Path) -> Vec<Self> {
         let mut all = Self::directories(root);
         all.retain(|site| ROLES.iter().any(|role| site.has(role)));
         all
     }
 
-    /// Every directory that could be a site's, such as that of a login that has only sent its request.
+    /// Every directory that could be an instance's, such as that of a login service that has only sent its request.
     pub fn directories(root: &Path) -> Vec<Self> {
         let etc = root.join(ETC);
         let inner = entries(&etc);
@@ -125,7 +125,7 @@ impl Site {
         (is_it && site.has("authority")).then_some(site)
     }
 
-    /// The site with this configuration file, if setup has laid it out.
+    /// The instance with this configuration file, if setup has laid it out.
     pub fn configured_by(file: &Path) -> Option<Self> {
         let file = std::path::absolute(file).ok()?;
         let name = file.parent()?.file_name()?.to_str()?;
@@ -133,27 +133,27 @@ impl Site {
         (file == site.config(site.kind()?.role())).then_some(site)
     }
 
-    /// Whether the site has a directory of its own in `/etc/dta`. Only then has it a backup folder and timers.
+    /// Whether the instance has a directory of its own in `/etc/dta`. Only then has it a backup folder and timers.
     pub fn is_named(&self) -> bool {
         !self.name.starts_with('/')
     }
 
-    /// Whether this machine runs that process for the site.
+    /// Whether this machine runs that process for the instance.
     pub fn has(&self, role: &str) -> bool {
         self.config(role).exists()
     }
 
-    /// `None` unless the site has an authority or a verifier.
+    /// `None` unless the instance has an authority or a verifier.
     pub fn kind(&self) -> Option<Kind> {
         Kind::ALL.into_iter().find(|kind| self.has(kind.role()))
     }
 
-    /// The directory of the site's configuration.
+    /// The directory of the instance's configuration.
     pub fn directory(&self) -> PathBuf {
         self.place(ETC)
     }
 
-    /// A file in the site's directory. An absolute path stays as it is.
+    /// A file in the instance's directory. An absolute path stays as it is.
     pub fn etc(&self, file: &str) -> PathBuf {
         self.directory().join(file)
     }
@@ -183,7 +183,7 @@ impl Site {
         self.place(&format!("var/backups/{}", kind.directory()))
     }
 
-    /// The directory of the site's sockets.
+    /// The directory of the instance's sockets.
     pub fn sockets(&self, kind: Kind) -> PathBuf {
         self.place(&format!("run/{}", kind.directory()))
     }
@@ -206,7 +206,7 @@ impl Site {
         self.is_system && Path::new("/run/systemd/system").exists()
     }
 
-    /// What a suggested command needs beside the name, in order to find this site.
+    /// What a suggested command needs beside the name, in order to find this instance.
     pub fn root_flag(&self) -> String {
         if self.is_system {
             return String::new();
@@ -214,7 +214,7 @@ impl Site {
         format!(" --root {}", base::paths::shell_word(&self.root))
     }
 
-    /// The first port of each pair that no other site on this machine uses.
+    /// The first port of each pair that no other instance on this machine uses.
     pub fn monitor_ports(&self) -> impl Iterator<Item = u16> {
         let taken: String = Self::all(&self.root)
             .iter()
@@ -222,6 +222,7 @@ impl Site {
             .flat_map(|other| ["authority", "verifier", "console"].map(|role| other.config(role)))
             .flat_map(fs::read_to_string)
             .collect();
+
         (FIRST_MONITOR_PORT..u16::MAX)
             .step_by(2)
             .filter(move |port| !taken.contains(&format!(":{port}\"")))

@@ -1,17 +1,17 @@
-//! What all commands of `dta` share. A *site* is one D-TA or one login on this machine.
+//! What all commands of `dta` share. An *instance* is one D-TA or one login service on this machine.
 //!
 //! | module | what |
 //! |---|---|
-//! | [`SiteArgs`] | finds the site that a command line means |
-//! | [`Site`] | knows where a site's files, sockets and units are |
-//! | [`files`] | writes a site's files, and gives them their owners |
-//! | [`settings`] | reads and changes single keys of a site's configuration |
+//! | [`SiteArgs`] | finds the instance that a command line means |
+//! | [`Site`] | knows where an instance's files, sockets and units are |
+//! | [`files`] | writes an instance's files, and gives them their owners |
+//! | [`settings`] | reads and changes single keys of an instance's configuration |
 //! | [`socket`] | calls a D-TA's authority |
 //! | [`output`] | prints a result as JSON |
 //! | [`console`] | prints text, and asks questions |
 //! | [`consent`] | asks before a command does something grave |
 //! | [`ignored`] | warns of an argument that has no effect |
-//! | [`words`] | shows a hash as words, to be read out |
+//! | [`words`] | shows a hash as a fingerprint, to be read out |
 #![forbid(unsafe_code)]
 
 mod choice;

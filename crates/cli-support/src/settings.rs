@@ -1,4 +1,5 @@
-//! Reads and changes single keys of a site's configuration, and holds the flags of a repeated command against them.
+//! Reads and changes single keys of an instance's configuration, and compares the flags of a repeated command with
+//! them.
 
 use std::path::{Path, PathBuf};
 
@@ -67,7 +68,7 @@ impl Site {
         all.find(is_active).unwrap_or_else(|| self.clone())
     }
 
-    /// Whether the site's own HSM is SoftHSM2.
+    /// Whether the instance's own HSM is SoftHSM2.
     pub fn is_trial(&self) -> bool {
         self.path("hsm", "module")
             .is_ok_and(|module| module.ends_with("libsofthsm2.so"))
@@ -77,6 +78,7 @@ impl Site {
     pub fn change(&self, role: &str, keys: &[(&str, Option<String>)]) -> Result<bool> {
         let file = self.config(role);
         let (mut document, mut is_changed) = (read(&file)?, false);
+
         for (key, text) in keys {
             if texts(&document, key).first() != text.as_ref() {
                 is_changed = true;
@@ -86,6 +88,7 @@ impl Site {
                 }
             }
         }
+
         if is_changed {
             files::replace_like(&file, document.to_string().as_bytes(), &file)?;
         }
@@ -103,6 +106,7 @@ impl Site {
         if given.is_none_or(|given| in_force.contains(&given)) {
             return Ok(());
         }
+
         let file = self.config(role);
         let has = match in_force.is_empty() {
             true => format!("no `{key}`"),
@@ -112,6 +116,7 @@ impl Site {
             "{flag} cannot take effect any more: {} has {has}",
             file.display()
         );
+
         Err(conflict(what)
             .remedy_is("leave the flag out, or edit that file and restart its service"))
     }
@@ -133,6 +138,7 @@ pub fn expect_copy(flag: &str, given: Option<&Path>, copy: &Path) -> Result {
     if given.map_or(Ok(true), |given| has_same_text(given, copy))? {
         return Ok(());
     }
+
     let what = format!(
         "{flag} cannot take effect any more: {} is not a copy of that file",
         copy.display()

@@ -21,7 +21,7 @@ use crate::{BY_PATH, Kind, Site, SiteArgs};
 
 /// The operator socket of a D-TA whose files lie in `/etc/dta` itself.
 const NAMELESS_SOCKET: &str = "/run/dta/operator.sock";
-/// Names the socket, unless the command line names a site or a socket.
+/// Names the socket, unless the command line names an instance or a socket.
 const SOCKET_VARIABLE: &str = "DTA_SOCKET";
 
 /// Longer than any operation takes with a slow HSM behind it.
@@ -86,13 +86,13 @@ impl SocketArgs {
         }
     }
 
-    /// Whether the command line names a site or a socket.
+    /// Whether the command line names an instance or a socket.
     pub fn is_given(&self) -> bool {
         self.site.is_given() || self.socket.is_some()
     }
 
-    /// The socket that takes the place of a site: that of the flag, that of the variable, or that of an authority
-    /// which runs without a name.
+    /// The socket that takes the place of an instance: the one from the flag, the one from the variable, or the socket
+    /// of an authority which runs without a name.
     pub fn by_path(&self) -> Option<PathBuf> {
         if self.is_given() {
             return self.socket.clone();
@@ -107,6 +107,7 @@ impl SocketArgs {
         if let Some(path) = self.by_path() {
             return Ok(path);
         }
+
         match self.site.find(Kind::Dta) {
             Ok(site) => Ok(site.operator_socket()),
             Err(error) if self.site.is_given() => Err(error),
@@ -115,7 +116,7 @@ impl SocketArgs {
         }
     }
 
-    /// The site of that D-TA. `None` for one that setup has not laid out.
+    /// The instance of that D-TA. `None` for one that setup has not laid out.
     pub fn laid_out(&self) -> Result<Option<Site>> {
         let socket = self.path()?;
         let is_it = |site: &Site| {
@@ -172,12 +173,14 @@ impl SocketArgs {
                 site,
                 is_changed: false,
             });
+
             let is_confirmed = reply.as_ref().is_ok_and(|it| it.result.is_ok());
             touched.is_changed |= changes && is_confirmed;
             if commits && is_confirmed {
                 *lock(&NEW_MANIFEST) = Some(touched.site.clone());
             }
         }
+
         reply
     }
 }
@@ -246,6 +249,7 @@ impl From<SocketError> for Error {
                 return problem_error(problem.clone()).remedy_is(remedy);
             }
         };
+
         Self::new(Exit::Failed, error).remedy_is(remedy)
     }
 }
@@ -260,6 +264,7 @@ pub fn problem_error(problem: Problem) -> Error {
         kind if kind.is_failure() => Exit::Failed,
         _ => Exit::Refused,
     };
+
     let remedy = remedy_of(&problem);
     match problem
         .extension("verdict")
@@ -323,14 +328,17 @@ fn exchange<T: DeserializeOwned>(
             source,
         },
     };
+
     let mut stream = connect(path, patience).map_err(|source| SocketError::Connect {
         path: path.to_owned(),
         source,
     })?;
+
     // A refused peer sees a closed connection, on either the write or the read.
     let sent = stream.write_all(&request.to_line());
     let mut line = Vec::new();
     let read = BufReader::new(stream.take(MAX_REPLY as u64 + 1)).read_until(b'\n', &mut line);
+
     let is_closed = |error: &std::io::Error| {
         matches!(
             error.kind(),
@@ -344,6 +352,7 @@ fn exchange<T: DeserializeOwned>(
     {
         return Err(SocketError::Closed(path.to_owned()));
     }
+
     read.map_err(broken)?;
     Reply::parse(&line).map_err(SocketError::NoReply)
 }
@@ -356,6 +365,7 @@ fn connect(path: &Path, patience: Duration) -> std::io::Result<UnixStream> {
         SocketFlags::CLOEXEC,
         None,
     )?);
+
     stream.set_write_timeout(Some(patience))?;
     stream.set_read_timeout(Some(patience))?;
     net::connect(&stream, &SocketAddrUnix::new(path)?)?;

@@ -1,4 +1,4 @@
-//! Hashes on the screen, with the [words](operator_protocol::words) that people read out.
+//! Hashes on the screen, with the [fingerprint](operator_protocol::words) that people read out.
 
 pub use operator_protocol::words::*;
 
@@ -23,6 +23,7 @@ pub fn hash_lines(label: &str, hash: &[u8; 32]) -> Vec<String> {
             "REHEARSAL: on the day you read out a hash here; this one is a dummy.".to_owned(),
         );
     }
+
     lines.push(format!("{label} {}", hex::encode(hash)));
     let indent = " ".repeat(label.len());
     lines.extend(

@@ -19,8 +19,8 @@ pub struct HsmChange<'a> {
 }
 
 impl<'a> HsmChange<'a> {
-    /// Checks the session against the holder's history, key and share, and the proposal against the plan and its
-    /// approvals.
+    /// Checks the session against the holder's checkpoint file, key and share, and the proposal against the plan and
+    /// its approvals.
     pub fn check(
         request: &'a ChangeRequest,
         plan: &'a HsmPlan,
@@ -75,7 +75,7 @@ impl Agreed<'_, HsmChange<'_>> {
     }
 }
 
-/// The HSM that comes or goes, and its node.
+/// Describes the HSM that is added or removed, and its node.
 #[must_use]
 pub fn describe(reviewed: &Examined<'_, HsmPlan>) -> Vec<Line> {
     let change = reviewed.change();

@@ -7,11 +7,11 @@
 //! |---|---|
 //! | [`keys`] | key files, share files, passphrases and PINs |
 //! | [`Request`] | reads a request of any kind |
-//! | [`session`] | the checks of every request, the holder's history, and the answer to an unlock or a drill |
+//! | [`session`] | the checks of every request, the checkpoint file, and the answer to an unlock or a drill |
 //! | [`reshare`], [`hsms`], [`splits`] | the further checks of these requests, and their answers |
-//! | [`person`] | the six words that show who owns a key |
+//! | [`person`] | the six-word fingerprint that shows who owns a key |
 //! | [`plan`] | reads a plan, and approves it |
-//! | [`shown`] | the lines that several matters have in common |
+//! | [`shown`] | the lines that several signable requests have in common |
 //!
 //! The crate takes bytes and the time from its caller, and asks no questions itself. Only the two modules `disk` touch
 //! files, and the page is built without them.

@@ -1,5 +1,5 @@
-//! Whose key is it? The operator writes the plan, and can put any key under a true name. So the owner of a key reads out
-//! its six words, and whoever must rely on the key compares them.
+//! Verifies who owns a key. The operator writes the plan, and can put any key under a true name. So the owner of a key
+//! reads out its six-word fingerprint, and whoever must rely on the key compares it.
 //!
 //! Six words are enough, because the owner has fixed them first. A forger needs about 2^66 slow hashes.
 
@@ -28,7 +28,7 @@ pub struct Person {
     pub(crate) recipient: Option<ShareRecipient>,
 }
 
-/// A person whose words a holder has typed. Only [`Person::hear`] makes one.
+/// A key owner whose fingerprint a holder has typed. Only [`Person::hear`] creates one.
 #[derive(Clone, Debug)]
 pub struct Heard(Person);
 
@@ -66,18 +66,18 @@ impl Person {
         }
     }
 
-    /// The six words of this person's keys. A holder who is to type them must not see them.
+    /// The six-word fingerprint of this person's keys. A holder who is to type it must not see it.
     #[must_use]
     pub fn words(&self) -> String {
         let all = words::of_hash(&self.hash().0);
         Vec::from_iter(words::split(&all).take(WORDS)).join(" ")
     }
 
-    /// Compares the words that the true person has read out with those of these keys.
+    /// Compares the fingerprint that the true person has read out with that of these keys.
     pub fn hear(&self, text: &str) -> Result<Heard> {
         let name = &self.name;
 
-        // A seventh word is a slip, and must not raise the alarm of a false key.
+        // A seventh word is a typing mistake, and must not raise the alarm of a false key.
         let count = words::split(text).count();
         if count != WORDS {
             let message = format!("expected {WORDS} words of {name}, but you gave {count}");
@@ -93,6 +93,7 @@ impl Person {
                 self.role()
             )));
         }
+
         Ok(Heard(self.clone()))
     }
 

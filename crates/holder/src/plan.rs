@@ -38,7 +38,7 @@ pub fn is_saved_differently(one: &str, other: &str) -> bool {
 pub enum Approving<'a> {
     Plan(&'a Plan),
     Hsms(&'a HsmPlan),
-    /// An order for a customer's key, as people read it and as it is signed.
+    /// A request for a customer's key, as people read it and as it is signed.
     Order(&'a str, Paper<'a>),
 }
 
@@ -84,7 +84,7 @@ impl Agreed<'_, Approving<'_>> {
     }
 }
 
-/// The people of a plan with their words, its token and its hash.
+/// The people of a plan with their fingerprints, its token and its hash.
 #[must_use]
 pub fn summary(plan: &Plan) -> Vec<Line> {
     let mut lines = Vec::new();
@@ -129,7 +129,7 @@ pub fn hsm_summary(plan: &HsmPlan) -> Vec<Line> {
     lines
 }
 
-/// The parts of a plan that its summary leaves out. A share belongs to whoever has the key that it is sealed to.
+/// The parts of a plan that its summary leaves out. A share belongs to whoever has the key that it is encrypted to.
 fn rest_of(plan: &Plan) -> Vec<Line> {
     let suites = plan.suite_names();
     let suites = Vec::from_iter(suites.iter().map(Name::as_str));
@@ -156,6 +156,7 @@ fn rest_of(plan: &Plan) -> Vec<Line> {
     if plan.some_hold_two {
         lines.push(Line::text("one person may hold shares of two sets"));
     }
+
     lines
 }
 
@@ -170,6 +171,7 @@ fn approvers(approval: Option<&ApprovalPlan>) -> Vec<Line> {
     let Some(ApprovalPlan { m, approvers, .. }) = approval else {
         return Vec::new();
     };
+
     let mut lines = vec![Line::text(format!("{m} of {} approve", approvers.len()))];
     lines.extend(people(approvers.iter().map(Person::from)));
     lines

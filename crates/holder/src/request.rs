@@ -1,4 +1,4 @@
-//! Tells the kinds of request apart.
+//! Parses a request to a holder, of whichever kind.
 
 use std::error::Error as _;
 
@@ -45,6 +45,7 @@ impl Request {
         {
             return *found == UNKNOWN_KIND;
         }
+
         let cause = error.source().and_then(|cause| cause.downcast_ref());
         cause.is_some_and(serde_json::Error::is_data)
     }

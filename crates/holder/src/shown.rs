@@ -19,7 +19,7 @@ pub enum Line {
     Text { label: String, text: String },
     /// Something that has changed, or that the holder should not overlook.
     Note { text: String },
-    /// A hash that only the holder can check, by comparing its words with somebody else's.
+    /// A hash that only the holder can check, by comparing its fingerprint with somebody else's.
     Hash {
         label: &'static str,
         hash: base::Hash,
@@ -83,8 +83,8 @@ pub fn roster(roster: &[Holder], reader: &HolderPublic) -> Vec<Line> {
     roster.iter().map(line).collect()
 }
 
-/// A note for each holder who keeps name and signing key, but whose new share is sealed to another recipient. The names
-/// alone would show no change, although the share goes to whoever has that recipient's key.
+/// A note for each holder who keeps name and signing key, but whose new share is encrypted to another recipient. The
+/// names alone would show no change, although the share goes to whoever has that recipient's key.
 #[must_use]
 pub fn new_recipients(before: &[Holder], after: &[Holder]) -> Vec<Line> {
     let has_moved = |new: &&Holder| {
@@ -98,6 +98,7 @@ pub fn new_recipients(before: &[Holder], after: &[Holder]) -> Vec<Line> {
             holder.name
         ))
     };
+
     after.iter().filter(has_moved).map(note).collect()
 }
 
@@ -130,6 +131,7 @@ pub fn notices(plan: &Plan) -> Vec<Line> {
             Line::note(notice)
         }
     };
+
     plan.notices().into_iter().map(line).collect()
 }
 
@@ -144,7 +146,7 @@ pub fn share_by_name(file: &Path, share: &ShareHeader) -> Option<Line> {
     )))
 }
 
-/// The words of a key, in both roles.
+/// The fingerprints of a key, in both roles.
 #[must_use]
 pub fn words(public: &HolderPublic) -> [Line; 2] {
     Person::roles_of(public)

@@ -1,7 +1,7 @@
 //! A holder's turn: the holder sees what is asked, agrees, and signs.
 //!
-//! Only [`Agreed::ask`] makes an [`Agreed`], and only an [`Agreed`] gives out a holder's signing key. So a "no" cannot
-//! sign anything. Each ceremony keeps the methods that sign its matter beside the lines that show it.
+//! Only [`Agreed::ask`] creates an [`Agreed`], and only an [`Agreed`] gives out a holder's signing key. So a "no"
+//! cannot sign anything. Each ceremony keeps the methods that sign its [`Matter`] beside the lines that show it.
 
 use operator_protocol::holder::HolderPublic;
 
@@ -19,7 +19,7 @@ pub trait Matter {
     }
 }
 
-/// A matter to which the holder of a key has agreed.
+/// Proof that the holder of a key has agreed to a [`Matter`].
 #[derive(Debug)]
 pub struct Agreed<'a, M> {
     key: &'a HolderSecrets,
@@ -27,7 +27,8 @@ pub struct Agreed<'a, M> {
 }
 
 impl<'a, M: Matter> Agreed<'a, M> {
-    /// Puts the matter to the holder of `key`. `ask` gets the lines and the question, and fails unless the holder agrees.
+    /// Shows `signable` to the holder of `key`. `ask` gets the lines and the question, and fails unless the holder
+    /// agrees.
     pub fn ask<E>(
         key: &'a HolderSecrets,
         matter: &'a M,

@@ -54,7 +54,7 @@ struct Shared {
     reconnects: bool,
 }
 
-/// One connection to `dta hsm`, which is never made again. What a token has proved on it holds for the next request too,
+/// One connection to `dta hsm`, which never reconnects. What a token has proved on it holds for the next request too,
 /// even if the socket's path leads elsewhere by then.
 #[derive(Debug)]
 pub struct Pinned {
@@ -367,12 +367,14 @@ impl HsmClient {
     /// Sends one request and reads the reply. A failure that the process reports becomes this call's error.
     fn ask(&self, request: &Request, body: &[u8]) -> Result<Frame<Reply>, HsmError> {
         request.check_body(body)?;
+
         let deadline = Instant::now() + self.patience(request);
         let mut connection = self.connection();
         let mut outcome = self.exchange(&mut connection, request, body, deadline);
         if matches!(outcome, Err(HsmError::ConnectionLost { .. })) && request.is_repeatable() {
             outcome = self.exchange(&mut connection, request, body, deadline);
         }
+
         let frame = outcome?;
         match frame.head {
             Reply::Failed { error } => Err(error),
@@ -395,6 +397,7 @@ impl HsmClient {
             None if self.shared.reconnects => self.open_connection()?,
             None => return Err(broken(Broken::Lost)),
         };
+
         protocol::send(&stream, request, body, deadline).map_err(broken)?;
         let frame = protocol::receive(&stream, deadline).map_err(broken)?;
         *connection = Some(stream);
@@ -404,7 +407,7 @@ impl HsmClient {
     fn patience(&self, request: &Request) -> Duration {
         match request {
             Request::CreateRsaSealKey { .. } => RSA_KEY_WITHIN,
-            // It restarts the library and logs in, which takes a smart card seconds.
+            // Listing keys restarts the library and logs in, which takes a smart card seconds.
             Request::ListKeys { .. } => Timeouts::default()
                 .request
                 .max(self.shared.timeouts.request),
@@ -422,6 +425,7 @@ impl HsmClient {
                 problem: e.to_string(),
             },
         })?;
+
         let greeting = protocol::receive::<Reply>(&stream, deadline)
             .map_err(|broken| self.explain(broken, "waiting for its greeting", wait))?;
         match greeting.head {

@@ -56,19 +56,20 @@ pub enum HsmError {
     #[error("the token {token} refused the PIN ({tries})")]
     WrongPin {
         token: TokenId,
-        /// What the token reports about the remaining tries.
+        /// What the token reports about the remaining attempts.
         tries: PinState,
     },
-    /// The token locked the user PIN after too many wrong tries.
+    /// The token locked the user PIN after too many wrong attempts.
     #[error("the user PIN of token {token} is locked")]
     PinLocked { token: TokenId },
-    /// The token has no user PIN yet, requires a PIN change, has only one try left, or failed a login without saying why.
+    /// The token has no user PIN yet, requires a PIN change, has only one attempt left, or failed a login without
+    /// saying why.
     #[error("the user PIN of token {token} is not usable: {problem}")]
     PinUnusable { token: TokenId, problem: String },
     #[error("the token {token} refused the security officer's PIN ({tries})")]
     WrongSoPin {
         token: TokenId,
-        /// What the token reports about the remaining tries.
+        /// What the token reports about the remaining attempts.
         tries: PinState,
     },
     #[error("the security officer's PIN of token {token} is locked")]
@@ -224,6 +225,7 @@ impl HsmError {
         {
             return Some(remedy);
         }
+
         Some(match self {
             Self::ModuleNotFound { .. } => {
                 "set `module` in hsm.toml to the vendor's PKCS#11 library (SoftHSM2 on Debian: \
@@ -359,7 +361,8 @@ impl HsmError {
         }
     }
 
-    /// Whether a login failed in a way that may have cost a try. An expired PIN was right.
+    /// Whether a login failed in a way that may have cost an attempt. An expired PIN does not count, because it was
+    /// right.
     pub fn refuses_the_pin(&self) -> bool {
         match self {
             Self::WrongPin { .. } | Self::PinLocked { .. } => true,
@@ -368,7 +371,7 @@ impl HsmError {
         }
     }
 
-    /// `answer` is the call and its code.
+    /// The error for a PIN that will not be offered again. `answer` is the call and its code.
     pub fn not_offered_again(token: TokenId, answer: &str) -> Self {
         let problem = format!("{answer}, {NOT_AGAIN}");
         Self::PinUnusable { token, problem }
@@ -430,6 +433,7 @@ fn remedy_for_answer(said: &str) -> Option<&'static str> {
              dta-hsm@NAME`, or repeat the check or ceremony",
         );
     }
+
     if said.ends_with(NOT_AGAIN) {
         return Some(
             "check the PIN in `pin_file`, and the HSM's own log: some tokens give this code for a wrong PIN, and some \
@@ -442,6 +446,7 @@ fn remedy_for_answer(said: &str) -> Option<&'static str> {
             "check that this user may create keys; NetHSM's module needs an `administrator` in its own configuration",
         );
     }
+
     said.split([' ', '(', ')']).find_map(|word| {
         Some(match word {
             "FINAL_TRY" => {

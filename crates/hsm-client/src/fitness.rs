@@ -52,10 +52,12 @@ impl Fitness {
     pub fn of(client: &HsmClient, info: &TokenInfo, planned: Option<SealWay>) -> Self {
         let mut fitness = Self::default();
         fitness.token(info);
+
         // Remove objects left by a killed check. A token that fails here fails again below, where it is reported.
         for left in client.list_keys(THROW_AWAY).unwrap_or_default() {
             let _ = client.destroy_key(left.as_str());
         }
+
         fitness.seal_key(client, info, planned);
         fitness.node_key(client, info);
         if fitness.will_do() {
@@ -65,6 +67,7 @@ impl Fitness {
                 "both keys read back as sensitive and never extractable",
             );
         }
+
         fitness.anchor(client);
         fitness
     }
@@ -85,9 +88,10 @@ impl Fitness {
                 format!("{what}; above 2 s, `dta status` reports the HSM as unavailable"),
             ),
         }
+
         // An unlock finds and checks both keys, opens `k_hsm`, and signs a session, a certificate and checkpoints.
         let unlock = 5.0 * (opening + signing);
-        // A founding creates both keys three times: in this check, in the dry pass, and for real.
+        // The initial ceremony creates both keys three times: in this check, in the dry pass, and for real.
         let founding = 3.0 * (self.making.as_secs_f64() + unlock);
         self.note(
             Level::Info,
@@ -168,6 +172,7 @@ impl Fitness {
             "token",
             format!("{}: {make}, firmware {}", info.id(), info.firmware),
         );
+
         if info.id().hides_serial() {
             self.findings.push(Finding {
                 level: Level::Fail,
@@ -186,6 +191,7 @@ impl Fitness {
                  `token_serial` in its hsm.toml",
             );
         }
+
         if ["ncipher", "nshield", "entrust"]
             .iter()
             .any(|name| make.to_lowercase().contains(name))
@@ -195,6 +201,7 @@ impl Fitness {
         if make.contains("NetHSM") {
             self.keeps_backups("a NetHSM");
         }
+
         match info.pin {
             PinState::Normal => self.note(
                 Level::Ok,
@@ -211,6 +218,7 @@ impl Fitness {
 
     fn seal_key(&mut self, client: &HsmClient, info: &TokenInfo, planned: Option<SealWay>) {
         const TOPIC: &str = "seal key";
+
         // SHA-1 is a last resort, so try the better methods even if the plan names it.
         let is_wanted = |way: &SealWay| {
             planned.is_none_or(|planned| planned == *way || planned == SealWay::RsaOaepSha1)
@@ -226,6 +234,7 @@ impl Fitness {
             }
         }
         refusals.dedup();
+
         let Some(way) = self.way else {
             return refusals.iter().for_each(|error| self.fail(TOPIC, error));
         };
@@ -236,6 +245,7 @@ impl Fitness {
                 format!("SHA-1 is only a last resort, and this token supports {way}"),
             );
         }
+
         self.note(
             Level::Ok,
             TOPIC,
@@ -245,6 +255,7 @@ impl Fitness {
                 SealWay::RsaOaepSha1 => "RSA-OAEP with SHA-1, because the token has nothing better",
             },
         );
+
         for error in refusals {
             // If the token ignores one key's attributes, do not trust it with another key.
             match error {
@@ -271,6 +282,7 @@ impl Fitness {
                 mechanism,
             });
         }
+
         (self.making, self.opening) = self.with_label(client, |label| {
             let (seal, making) = timed(|| SealKey::make(client, label, way))?;
             let key = SealKey {
@@ -285,6 +297,7 @@ impl Fitness {
 
     fn node_key(&mut self, client: &HsmClient, info: &TokenInfo) {
         const MESSAGE: &[u8] = b"dta hsm check v1\n";
+
         let tried = self.with_label(client, |label| {
             let made = timed(|| client.create_node_key(label))?;
             Ok((made, timed(|| client.sign(label, MESSAGE))?.1))
@@ -293,8 +306,10 @@ impl Fitness {
             Ok(tried) => tried,
             Err(error) => return self.fail("node key", &error),
         };
+
         self.making += making;
         self.signing = signing;
+
         let what = match (key.alg, info.node_key_alg) {
             (NodeKeyAlg::Ed25519, _) => "Ed25519".to_owned(),
             (NodeKeyAlg::EcdsaP256, Some(NodeKeyAlg::Ed25519)) => format!(
@@ -333,6 +348,7 @@ impl Fitness {
     ) -> Result<T, HsmError> {
         let label = KeyLabel::throw_away()?;
         let done = work(label.as_str());
+
         if let Err(error) = client.destroy_key(label.as_str()) {
             self.findings.push(Finding {
                 level: Level::Fail,

@@ -24,6 +24,7 @@ pub fn encrypt(public_key: &[u8], hash: OaepHash, aad: &[u8], secret: &[u8]) -> 
         OaepHash::Sha256 => &OAEP_SHA256_MGF1SHA256,
         OaepHash::Sha1 => &OAEP_SHA1_MGF1SHA1,
     };
+
     let plaintext = Zeroizing::new([base::sha256(aad).as_bytes(), secret].concat());
     let mut ciphertext = vec![0; key.ciphertext_size()];
     key.encrypt(algorithm, &plaintext, &mut ciphertext, None)
@@ -31,7 +32,7 @@ pub fn encrypt(public_key: &[u8], hash: OaepHash, aad: &[u8], secret: &[u8]) -> 
     Some(ciphertext)
 }
 
-/// The secret in a decrypted plaintext, if it was sealed for `aad`.
+/// The secret in a decrypted plaintext, if it was encrypted for `aad`.
 pub fn secret_in(plaintext: &[u8], aad: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let (digest, secret) = plaintext.split_first_chunk::<32>()?;
     aws_lc_rs::constant_time::verify_slices_are_equal(digest, base::sha256(aad).as_bytes()).ok()?;

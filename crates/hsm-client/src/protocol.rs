@@ -148,6 +148,7 @@ impl Request {
         if body.len() <= limit {
             return Ok(());
         }
+
         let what = "the value sent to the HSM".to_owned();
         Err(HsmError::TooLarge {
             what,
@@ -257,12 +258,14 @@ pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<Frame<Head>, HsmErr
             "the frame has version {version}, expected {VERSION}"
         )));
     }
+
     let head_length = usize::from(u16::from_be_bytes([*high, *low]));
     let Some((head, body)) = rest.split_at_checked(head_length) else {
         return Err(protocol("the head extends past the end of the frame"));
     };
     let head = serde_json::from_slice(head)
         .map_err(|e| protocol(&format!("cannot parse the head: {e}")))?;
+
     Ok(Frame {
         head,
         body: Body::copy_of(body),
@@ -276,6 +279,7 @@ pub fn parse<Head: DeserializeOwned>(frame: &[u8]) -> Result<Frame<Head>, HsmErr
 pub fn encode<Head: Serialize>(head: &Head, body: &[u8]) -> Result<Zeroizing<Vec<u8>>, HsmError> {
     let head =
         serde_json::to_vec(head).map_err(|e| protocol(&format!("cannot encode the head: {e}")))?;
+
     let size = HEADER_BYTES + head.len() + body.len();
     let too_large = || HsmError::TooLarge {
         what: "the frame".to_owned(),
@@ -287,6 +291,7 @@ pub fn encode<Head: Serialize>(head: &Head, body: &[u8]) -> Result<Zeroizing<Vec
     }
     let length = u32::try_from(size).map_err(|_| too_large())?;
     let head_length = u16::try_from(head.len()).map_err(|_| too_large())?;
+
     // Reserve the full size first: growing the buffer would leave an unzeroised copy of the body behind.
     let mut frame = Zeroizing::new(Vec::with_capacity(LENGTH_BYTES + size));
     frame.extend_from_slice(&length.to_be_bytes());

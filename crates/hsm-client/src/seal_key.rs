@@ -29,6 +29,7 @@ impl SealKey<'_> {
                 public_key: client.create_rsa_seal_key(label)?,
             },
         };
+
         SealKey {
             client,
             label,
@@ -43,6 +44,7 @@ impl SealKey<'_> {
         if self.seal.is_aes_gcm() {
             return self.client.check_seal_key(self.label);
         }
+
         let value = random::<32>()?;
         if *self.open(PROBE_AAD, &self.seal(PROBE_AAD, &value)?)? == value {
             return Ok(());
@@ -57,6 +59,7 @@ impl SealKey<'_> {
         let Some((public_key, hash)) = self.rsa() else {
             return self.client.seal(self.label, aad, secret);
         };
+
         let ciphertext = oaep::encrypt(public_key, hash, aad, secret)
             .ok_or_else(|| HsmError::unsafe_key(self.label, "cannot encrypt to its public key"))?;
         Ok(Sealed {

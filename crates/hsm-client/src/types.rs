@@ -58,12 +58,14 @@ impl FromStr for KeyLabel {
                 problem: problem.to_owned(),
             })
         };
+
         if label.is_empty() {
             return refuse("it is empty");
         }
         if label.len() > 64 {
             return refuse("it is longer than 64 bytes");
         }
+
         let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | ':' | '-');
         if !label.chars().all(allowed) {
             return refuse("it contains a character other than a-z A-Z 0-9 . _ : -");
@@ -221,6 +223,7 @@ impl OfficerInfo {
         if (shortest..=longest).contains(&length) {
             return Ok(());
         }
+
         let limits = match self.longest_pin {
             Some(longest) => format!("{shortest} to {longest} characters"),
             None => format!("{} or more", counted(shortest, "character")),
@@ -266,7 +269,7 @@ impl TokenInfo {
     }
 }
 
-/// What to do when the token reports that only one try is left.
+/// What to do when the token reports that only one PIN attempt is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LastTry {

@@ -52,6 +52,7 @@ impl Activity {
                 let quiet = (doing.requests == 0).then(|| doing.since.elapsed());
                 (limit, quiet.unwrap_or_default())
             };
+
             match limit.checked_sub(quiet) {
                 None | Some(Duration::ZERO) => return,
                 // The other limit may apply by then.
@@ -70,6 +71,7 @@ impl Activity {
     pub async fn is_drained(&self) {
         let begun = Instant::now();
         tokio::time::sleep(LINGER).await;
+
         self.until(|doing| {
             let is_idle = doing.requests + doing.replies == 0 && doing.since.elapsed() >= GRACE;
             is_idle || (!doing.is_proven && begun.elapsed() >= GRACE)
@@ -87,7 +89,7 @@ impl Activity {
         lock(&self.0).is_proven = true;
     }
 
-    /// `None` while another request of this connection has the place.
+    /// Takes the connection's spare reservation. `None` while another of its requests has it.
     pub fn spare_place(&self) -> Option<SparePlace<'_>> {
         if std::mem::replace(&mut lock(&self.0).is_spare_taken, true) {
             return None;

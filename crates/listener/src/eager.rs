@@ -22,6 +22,7 @@ const WOKEN_WHILE_POLLING: u8 = 2;
 pub(super) async fn eagerly<F: Future>(future: F) -> F::Output {
     let (mut future, relay) = (pin!(future), Arc::<Relay>::default());
     let waker = Waker::from(Arc::clone(&relay));
+
     poll_fn(|context| {
         relay.task.register(context.waker());
         for _ in 0..MOST_POLLS {
@@ -31,6 +32,7 @@ pub(super) async fn eagerly<F: Future>(future: F) -> F::Output {
                 return polled;
             }
         }
+
         context.waker().wake_by_ref();
         Poll::Pending
     })

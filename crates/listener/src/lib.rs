@@ -74,7 +74,7 @@ pub trait Host: Send + Sync + 'static {
         visitor: &Visitor,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
 
-    /// `false` if [`Self::handle`] refuses every request of this peer. Such a peer takes none of the others' places.
+    /// `false` if [`Self::handle`] refuses every request of this peer. Such a peer takes none of the others' capacity.
     fn expects(&self, _peer: IpAddr) -> bool {
         true
     }
@@ -121,7 +121,7 @@ impl<H: Host> AnyHost for H {
 #[derive(Debug)]
 pub struct Visitor {
     pub from: IpAddr,
-    /// The connection's place. Its turns cover the work done before authentication.
+    /// The connection's reservation. Its turns cover the work done before authentication.
     pub place: Place<Party>,
     pub activity: Arc<Activity>,
 }
@@ -137,13 +137,15 @@ pub struct Terms {
     pub idle: Duration,
 }
 
-/// Places for `all` connections, of which one address may have `each`.
+/// A queue with capacity for `all` connections, of which one address may have `each`.
 pub fn places(all: u32, each: u32) -> Arc<Fair<Party>> {
     check_file_limit(u64::from(all) + OTHER_FILES);
+
     // Public connections must not use up the file descriptors needed to reach the private process.
     let possible = file_limit()
         .saturating_sub(OTHER_FILES)
         .max(file_limit() / 2);
+
     Fair::of_cores(Limits {
         places: all.min(possible.try_into().unwrap_or(u32::MAX)),
         places_each: each,
@@ -159,9 +161,11 @@ pub fn certificate(
     oldest: Oldest,
 ) -> Result<Arc<Renewed<Arc<PublicServer>>>, TlsError> {
     let files = [("tls_cert", chain), ("tls_key", key)].map(|(key, path)| Pem { key, path });
+
     fn server(identity: &Identity, oldest: Oldest) -> Result<Arc<PublicServer>, TlsError> {
         PublicServer::new(identity, oldest).map(Arc::new)
     }
+
     match oldest {
         Oldest::Tls12 => Renewed::read(&files, Some(callers), |own, _| server(&own, Oldest::Tls12)),
         Oldest::Tls13 => Renewed::read(&files, Some(callers), |own, _| server(&own, Oldest::Tls13)),
@@ -195,6 +199,7 @@ fn accept(
 async fn accept_loop(mut listeners: Listeners, shutdown: Shutdown, current: CurrentSettings<'_>) {
     let (mut open, refused) = (JoinSet::new(), Seldom::default());
     let unexpected = Fair::new(UNEXPECTED);
+
     loop {
         let (stream, peer) = tokio::select! {
             biased;
@@ -202,6 +207,7 @@ async fn accept_loop(mut listeners: Listeners, shutdown: Shutdown, current: Curr
             Some(_) = open.join_next() => continue,
             accepted = listeners.accept() => accepted,
         };
+
         let (terms, host) = current();
         let places = match host.is_expected(peer.ip()) {
             true => &terms.connections,
@@ -213,6 +219,7 @@ async fn accept_loop(mut listeners: Listeners, shutdown: Shutdown, current: Curr
             }
             continue;
         };
+
         let connection = Connection {
             terms,
             host,
@@ -222,6 +229,7 @@ async fn accept_loop(mut listeners: Listeners, shutdown: Shutdown, current: Curr
         };
         open.spawn(connection.run(stream));
     }
+
     drop(listeners);
     let drained = async { while open.join_next().await.is_some() {} };
     if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
@@ -241,6 +249,7 @@ fn speaking(protocol: Option<&[u8]>, terms: &Terms) -> auto::Builder<TokioExecut
             .max_buf_size(MAX_HEADER_BYTES as usize);
         return http1;
     }
+
     let mut http2 = auto::Builder::new(TokioExecutor::new()).http2_only();
     http2
         .http2()
@@ -269,10 +278,12 @@ impl Connection {
     async fn run(self, stream: TcpStream) {
         // Replies are small; waiting to fill a packet would only delay them.
         let _ = stream.set_nodelay(true);
+
         let Some(tls) = self.terms.tls.clone() else {
             let protocol = speaking(None, &self.terms);
             return self.converse(Box::new(stream), protocol).await;
         };
+
         let shaken = tokio::time::timeout(self.terms.opening, handshake(stream, tls, &self.place));
         let given_up = join(self.shutdown.requested(), tokio::time::sleep(GRACE));
         let shaken = tokio::select! {
@@ -284,6 +295,7 @@ impl Connection {
             tracing::debug!("a TLS handshake failed or took too long");
             return;
         };
+
         let protocol = speaking(stream.get_ref().1.alpn_protocol(), &self.terms);
         self.converse(Box::new(stream), protocol).await;
     }
@@ -302,6 +314,7 @@ impl Connection {
             self.shutdown.requested().await;
             activity.has_spoken().await;
         };
+
         tokio::select! {
             biased;
             result = eagerly(&mut connection) => {
@@ -355,9 +368,11 @@ async fn handshake(
     let start = LazyConfigAcceptor::new(Default::default(), stream).await?;
     let config = tls.config_for(&start.client_hello());
     let mut accept = start.into_stream(config);
+
     let turn = place.turn().await;
     let computed = poll!(&mut accept);
     drop(turn);
+
     match computed {
         std::task::Poll::Ready(done) => done,
         std::task::Poll::Pending => accept.await,

@@ -23,7 +23,7 @@ use crate::{
 /// A proof of `x` needs no randomness of its own, because `x` is fresh and keys the nonce.
 const NOTHING_FRESH: &[u8; 32] = &[0; 32];
 
-/// What a user brings to a login.
+/// The two factors of a login, the token and the PIN, with the identity that they belong to.
 #[derive(Debug)]
 pub struct Factors<'a, C: Curve = DefaultCurve> {
     /// The suite of the customer's key.
@@ -109,6 +109,7 @@ impl<C: Curve> Device<C> {
         let proof = Relation::of_one_pass(self.claim.base(), &u, time, message)
             .prove(&login.x.0, NOTHING_FRESH);
         let v = login.answer(&one_pass_challenge(time, &u, message))?;
+
         Ok(OnePassLogin {
             time,
             message: message.to_vec(),

@@ -162,6 +162,7 @@ pub(crate) fn decode_g1<C: Curve>(encoding: Encoding, bytes: &[u8]) -> Result<C:
         Encoding::Uncompressed => bytes,
         Encoding::Milagro | Encoding::Miracl => without_sec1_prefix(bytes)?,
     };
+
     check_uncompressed(coordinates)?;
     Ok(C::g1_from_uncompressed(&array(coordinates))?)
 }
@@ -201,6 +202,7 @@ pub(crate) fn decode_g2<C: Curve>(encoding: Encoding, bytes: &[u8]) -> Result<C:
         Encoding::Milagro => Zeroizing::new(swap_halves(*array(bytes))),
         Encoding::Miracl => array(without_sec1_prefix(bytes)?),
     };
+
     check_uncompressed(&coordinates[..])?;
     Ok(C::g2_from_uncompressed(&coordinates)?)
 }
@@ -220,7 +222,7 @@ fn swap_halves(mut bytes: [u8; 192]) -> [u8; 192] {
     bytes
 }
 
-/// The caller has already checked the length.
+/// Copies `bytes` into an array that is wiped on drop. The caller has already checked the length.
 fn array<const N: usize>(bytes: &[u8]) -> Zeroizing<[u8; N]> {
     let mut out = Zeroizing::new([0; N]);
     out.copy_from_slice(bytes);

@@ -1,9 +1,10 @@
 //! Any t of k parties: Shamir's sharing of a master secret, with Feldman's commitments.
 //!
-//! The party with the number `j` has the part `f(j)` of a polynomial of degree `t - 1` with `f(0) = s`. It issues with
-//! its part as with any master secret, and any t such shares interpolate to the share of `s`.
+//! The party with the number `j` has the threshold share `f(j)` of a polynomial of degree `t - 1` with `f(0) = s`. It
+//! issues with its threshold share as with any master secret, and any t shares issued that way interpolate to the share
+//! of `s`.
 //!
-//! Commitments are in G1 only. With one in G2, the thief of a token could test PINs.
+//! Commitments are in G1 only. With one in G2, an attacker who has stolen a token could test PINs.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::{
     TimePermit, UncheckedPermit,
 };
 
-/// The most D-TAs in a group.
+/// The maximum number of D-TAs in a group.
 pub const MOST_MEMBERS: usize = 8;
 
 /// A public factor by which one of several secrets counts towards the whole.
@@ -121,7 +122,7 @@ pub enum GroupError {
     /// Two machines of one party disagree.
     #[error("the members with number {0} have different commitments")]
     PartyDiffers(u8),
-    /// A party would know more than its own part.
+    /// A party would know more than its own threshold share.
     #[error("the commitment of number {0} is that of another number, or of the whole group")]
     NotItsOwn(u8),
     /// The commitments lie on no polynomial through the group's.
@@ -139,11 +140,13 @@ pub fn check_numbers(threshold: u8, numbers: &[u8]) -> Result<u8, GroupError> {
     if numbers.len() > MOST_MEMBERS {
         return Err(GroupError::TooMany(numbers.len()));
     }
+
     let lacking = (1..=u8::MAX).find(|number| !numbers.contains(number));
     let lacking = lacking.expect("there are few numbers");
     if numbers.iter().any(|number| !(1..lacking).contains(number)) {
         return Err(GroupError::Gap(lacking));
     }
+
     let parties = lacking - 1;
     if !(2..=parties).contains(&threshold) {
         return Err(GroupError::Threshold { threshold, parties });
@@ -151,8 +154,8 @@ pub fn check_numbers(threshold: u8, numbers: &[u8]) -> Result<u8, GroupError> {
     Ok(parties)
 }
 
-/// Checks that the parts of any `threshold` parties give the secret behind `whole`, and that no fewer do. Each member
-/// comes with its number and the commitment to its part.
+/// Checks that the threshold shares of any `threshold` parties give the secret behind `whole`, and that no fewer do.
+/// Each member comes with its number and the commitment to its threshold share.
 pub fn check_group<C: Curve>(
     threshold: u8,
     whole: &Commitment<C>,
@@ -160,6 +163,7 @@ pub fn check_group<C: Curve>(
 ) -> Result<(), GroupError> {
     let numbers: Vec<_> = members.iter().map(|(number, _)| *number).collect();
     check_numbers(threshold, &numbers)?;
+
     let parties: BTreeMap<_, _> = members.iter().copied().collect();
     for (number, commitment) in members {
         if parties[number] != *commitment {
@@ -170,7 +174,8 @@ pub fn check_group<C: Curve>(
             return Err(GroupError::NotItsOwn(*number));
         }
     }
-    // The whole and t - 1 parts fix the polynomial, so it is enough that each further part lies on it.
+
+    // The whole and t - 1 threshold shares fix the polynomial, so it is enough that each further one lies on it.
     let parties = Vec::from_iter(parties);
     let (lowest, others) = parties.split_at(usize::from(threshold) - 1);
     let give_the_whole = |these: &[_]| Commitment::interpolate(these).as_ref() == Ok(whole);
@@ -180,6 +185,7 @@ pub fn check_group<C: Curve>(
     {
         return Err(GroupError::DoesNotFit(*number));
     }
+
     match give_the_whole(lowest) {
         true => Err(GroupError::Weaker),
         false => Ok(()),
@@ -243,6 +249,8 @@ impl<C: Curve> MasterSecret<C> {
         for _ in 1..threshold {
             coefficients.push(Self::random()?);
         }
+
+        // Evaluate the polynomial by Horner's rule.
         let at = |number| {
             let (number, mut sum) = (small::<C>(number), Self::new(small::<C>(0)));
             for coefficient in coefficients.iter().rev() {
@@ -251,13 +259,14 @@ impl<C: Curve> MasterSecret<C> {
             }
             sum
         };
+
         Ok(Dealt {
             commitments: coefficients.iter().map(Self::commitment).collect(),
             values: (1..=parties).map(at).collect(),
         })
     }
 
-    /// A party's part: the sum of the values that the dealers gave it. `None` if that is zero.
+    /// A party's threshold share: the sum of the values that the dealers gave it. `None` if that is zero.
     pub fn part_from(values: impl IntoIterator<Item = Self>) -> Option<Self> {
         let add = |sum: Self, value: Self| Self::new(C::scalar_add(&sum.scalar, &value.scalar));
         let part = values.into_iter().reduce(add)?;

@@ -27,6 +27,7 @@ impl Identity {
         if found != 64 {
             return Err(IdentityError::Length { found });
         }
+
         let mut bytes = [0; 32];
         hex::decode_to_slice(hex, &mut bytes).map_err(|_| IdentityError::NotHex)?;
         Ok(Self(bytes))

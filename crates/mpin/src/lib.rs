@@ -12,7 +12,7 @@
 //! | [`MasterSecret`], [`Commitment`] | `s` and `C = s * G1` |
 //! | [`ClientShare`], [`TimePermit`], [`ServerShare`] | `s * A`, `s * A_T`, `s * Q`; combining |
 //! | [`UncheckedPermit`] | permits whose subgroup check waits for their sum |
-//! | [`group`] | any t of k parties: dealing parts of `s`, and interpolating their shares |
+//! | [`group`] | any t of k parties: dealing threshold shares of `s`, and interpolating what they issue |
 //! | [`KnowledgeProof`], [`ShareProof`] | proofs that a D-TA knows `s` or a device `x`, and that shares match `C` |
 //! | [`pass`] | a share and a permit as a machine's pass |
 //! | [`device`], [`server`] | the login protocol, two-pass and one-pass, both sides |

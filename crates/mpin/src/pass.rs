@@ -12,7 +12,7 @@ use crate::{
     Suite, TimePermit,
 };
 
-/// How the id of a customer for machines ends, so that nobody mistakes it for one of people.
+/// The suffix of the id of a customer for machines, so that nobody mistakes it for a customer whose users are people.
 pub const CUSTOMER_SUFFIX: &str = "-machines";
 /// The suite of passes. Under the suite `MILAGRO`, a key with the role `enrol` alone could make passes.
 pub const SUITE: Suite = Suite::Ro;

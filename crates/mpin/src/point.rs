@@ -12,7 +12,7 @@ use crate::{Curve, Day, DefaultCurve, Identity, Suite};
 
 const CLIENT_RO: &[u8] = b"DTA-V1-CLIENT_BLS12381G1_XMD:SHA-256_SSWU_RO_";
 const PERMIT_RO: &[u8] = b"DTA-V1-PERMIT_BLS12381G1_XMD:SHA-256_SSWU_RO_";
-/// The tag of MIRACL Core's stock `encode_to_curve`.
+/// The tag of MIRACL Core's own `encode_to_curve`.
 const CLIENT_NU: &[u8] = b"BLS12381G1_XMD:SHA-256_SSWU_NU_MPIN";
 const PERMIT_NU: &[u8] = b"DTA-V1-PERMIT_BLS12381G1_XMD:SHA-256_SSWU_NU_";
 
@@ -51,6 +51,7 @@ impl<C: Curve> PermitPoint<C> {
         let mut message = [0; 36];
         message[..4].copy_from_slice(&day.number().to_be_bytes());
         message[4..].copy_from_slice(identity.as_bytes());
+
         let point = match suite {
             Suite::Ro => C::hash_to_g1(&message, PERMIT_RO),
             Suite::Nu => C::encode_to_g1(&message, PERMIT_NU),
@@ -122,6 +123,7 @@ fn mapit<C: Curve>(hash: &[u8; 32]) -> C::G1 {
     // A hash has 256 bits and p has 381, so `x` starts below p and the search never reaches p.
     let mut x = [0; 48];
     x[16..].copy_from_slice(hash);
+
     loop {
         if let Some(point) = C::legacy_point(&x) {
             return point;

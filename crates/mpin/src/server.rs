@@ -14,9 +14,9 @@
 //!
 //! # The proof of `x`
 //!
-//! The equation alone lets a thief borrow tries. Bob has stolen Alice's token `T`. He logs in as himself, adds her `A`
-//! to his `U`, and subtracts `T + guess * A` from his `V`. The equation holds exactly when the guess is her PIN, and a
-//! wrong guess counts against him, not her.
+//! The equation alone lets an attacker spend their own PIN attempts on another user's PIN. Bob has stolen Alice's token
+//! `T`. He logs in as himself, adds her `A` to his `U`, and subtracts `T + guess * A` from his `V`. The equation holds
+//! exactly when the guess is her PIN, and a wrong guess counts against him, not her.
 //!
 //! So a device proves that `U` is a multiple of its own base. Only one `V` then passes, and Bob can compute it from his
 //! own key, so the verdict tells him nothing. Call [`PendingLogin::check_proof`] before [`Verifier::finish`].
@@ -181,6 +181,7 @@ impl<C: Curve> Verifier<C> {
         self.permits.check(claim, Day::from_unix_seconds(now))?;
         let base = claim.base();
         let slot = cache.slot::<C>(&base, login, now)?;
+
         let y = one_pass_challenge(login.time, &login.u, &login.message);
         let outcome = self.decide(&base, &login.u, &y, (&login.v, &self.generator));
         if outcome == Login::Accepted {
@@ -229,8 +230,8 @@ impl<C: Curve> PendingLogin<C> {
         &self.y
     }
 
-    /// Checks that the device knows `x`. The result does not depend on any PIN, so a refusal should cost no try.
-    /// `login` is what the device passed to [`crate::device::TwoPass::proof`].
+    /// Checks that the device knows `x`. The result does not depend on any PIN, so a refusal should not count as an
+    /// attempt. `login` is what the device passed to [`crate::device::TwoPass::proof`].
     pub fn check_proof(&self, proof: &KnowledgeProof<C>, login: &[u8]) -> Result<(), LoginError> {
         Relation::of_login(self.base, &self.u, login)
             .verify(proof)
@@ -300,11 +301,14 @@ impl ReplayCache {
                 by: now - good_until,
             });
         }
+
         let latest = now.saturating_add(u64::from(self.limits.max_skew));
         if time > latest {
             return Err(LoginError::TooEarly { by: time - latest });
         }
+
         self.seen.retain(|_, until| *until >= now);
+
         // Each honest login has a fresh `x`, so `U` alone identifies a login.
         let key = Sha256::new()
             .chain_update(C::g1_to_compressed(base))
@@ -317,6 +321,7 @@ impl ReplayCache {
         if self.seen.len() >= self.limits.capacity {
             return Err(LoginError::CacheFull);
         }
+
         Ok(Slot { key, good_until })
     }
 

@@ -1,7 +1,8 @@
 //! The shares that a D-TA issues, and how to combine those of several D-TAs.
 //!
-//! All three kinds are secret. `s * Q` is the server's key. With it, or with a hash of a share, the thief of a token
-//! can try PINs offline. So shares are boxed, wiped on drop, never cloned or printed, and compared in constant time.
+//! All three kinds are secret. `s * Q` is the server's key. With it, or with a hash of a share, an attacker with a
+//! stolen token can test PINs offline. So shares are boxed, wiped on drop, never cloned or printed, and compared in
+//! constant time.
 
 use std::fmt;
 
@@ -183,6 +184,7 @@ pub(crate) fn sum_of_distinct<'a, P: Copy + 'a, const N: usize>(
             });
         }
     }
+
     let sum = points
         .copied()
         .reduce(|sum, point| add(&sum, &point))

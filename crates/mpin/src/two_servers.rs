@@ -1,7 +1,8 @@
 //! A login that two servers decide together. Each holds the server share of one D-TA, and their sum exists nowhere.
 //!
-//! So the thief of one server's share and of a token cannot test PINs offline. Devices need no change, but they must
-//! prove `x`. **This has no proof of security, and no outside review.** `docs/reference/building/two-servers.md` has the argument.
+//! So an attacker who steals one server's share and a token cannot test PINs offline. Devices need no change, but they
+//! must prove `x`. **This has no proof of security, and no outside review.** `docs/reference/building/two-servers.md`
+//! has the argument.
 //!
 //! Both servers take the same steps, over a channel that the caller authenticates:
 //!
@@ -10,9 +11,9 @@
 //! | [`Server::open`] | the device's claim and `U` | a nonce, for the other server |
 //! | [`Opened::join`] | the other's nonce | `y`, for the device |
 //! | [`Challenged::check`] | the device's `V` and proof | a login that must now be counted |
-//! | [`Uncounted::count`] | a function that stores the try | a point, for the other server |
+//! | [`Uncounted::count`] | a function that stores the attempt | a point, for the other server |
 //! | [`Counted::confirm`] | the other's point | a MAC, for the other server |
-//! | [`Confirming::finish`] | the other's MAC | the verdict. Only an accepted login gets its try back |
+//! | [`Confirming::finish`] | the other's MAC | the verdict. Only success refunds the attempt |
 //!
 //! With `W = U + y * B`, the first server computes `h = e(V, Q) * e(W, S_1)`, and the second `h = e(-W, S_2)`. The two are
 //! equal exactly if the PIN is right. Either would let the other server test PINs offline, so they compare them as CPace
@@ -88,6 +89,7 @@ impl Server {
         if own == other || own.min(other) == 0 {
             return None;
         }
+
         let place = match own < other {
             true => Place::First,
             false => Place::Second,
@@ -99,7 +101,7 @@ impl Server {
 
     /// Takes the device's first message. Returns a nonce for the other server.
     ///
-    /// Each server must build `claim` itself, from the identity under which it will count the try.
+    /// Each server must build `claim` itself, from the identity under which it will count the attempt.
     pub fn open(
         &self,
         claim: &Claim,
@@ -107,6 +109,7 @@ impl Server {
         u: LoginPoint,
     ) -> Result<(Opened<'_>, [u8; 32]), LoginError> {
         self.permits.check(claim, today)?;
+
         let nonce = *random::bytes()?;
         let opened = Opened {
             server: self,
@@ -156,10 +159,10 @@ impl<'s> Challenged<'s> {
         &self.y
     }
 
-    /// Takes the device's answer, and checks its proof of `x`. A refusal here costs no try. `login` is what the device
-    /// passed to [`crate::device::TwoPass::proof`].
+    /// Takes the device's answer, and checks its proof of `x`. A refusal here does not count as an attempt. `login` is
+    /// what the device passed to [`crate::device::TwoPass::proof`].
     ///
-    /// Without the proof, the other server could test one user's PIN while this one counts the tries of another.
+    /// Without the proof, the other server could test one user's PIN while this one counts the attempts of another.
     pub fn check(
         self,
         v: LoginPoint,
@@ -173,6 +176,7 @@ impl<'s> Challenged<'s> {
         if Relation::of_login(base, &u, login).verify(proof).is_err() || Blst::g1_is_identity(&w) {
             return Err(LoginError::BadProof);
         }
+
         let y = self.y.to_be_bytes();
         Ok(Uncounted { server, y, v, w })
     }
@@ -189,14 +193,16 @@ pub struct Uncounted<'s> {
 impl Uncounted<'_> {
     /// Calls `store_try`, and then returns a point for the other server.
     ///
-    /// `store_try` must refuse a locked device, and otherwise store one more wrong try in this server's own database,
-    /// durably. The other server can learn the verdict and then fall silent, so the try must count from here on.
+    /// `store_try` must refuse a locked device, and otherwise store one more failed attempt in this server's own
+    /// database, durably. The other server can learn the verdict and then stop answering, so the attempt must count
+    /// from here on.
     pub fn count<E: From<LoginError>>(
         self,
         store_try: impl FnOnce() -> Result<(), E>,
     ) -> Result<(Counted, [u8; 48]), E> {
         let secret = Zeroizing::new(random::nonzero_scalar::<Blst>().map_err(LoginError::from)?);
         store_try()?;
+
         let (place, share) = (self.server.place, &**self.server.share.point);
         let h = match place {
             Place::First => {
@@ -204,6 +210,8 @@ impl Uncounted<'_> {
             }
             Place::Second => Blst::pairing_product(&[(&Blst::g1_neg(&self.w), share)]),
         };
+
+        // `h` must stay on this server, so only a multiple of the generator that it hashes to is sent.
         let session = Transcript::new()
             .field(&self.y)
             .field(&self.v.to_compressed())
@@ -212,6 +220,7 @@ impl Uncounted<'_> {
         let seed = Zeroizing::new(<[u8; 32]>::from(seed.finalize()));
         let generator = Zeroizing::new(Blst::hash_to_g1(&*seed, GENERATOR_TAG));
         let point = Blst::g1_to_compressed(&Blst::g1_mul(&generator, &secret));
+
         let counted = Counted {
             place,
             session,
@@ -238,6 +247,7 @@ impl Counted {
         let shared = Zeroizing::new(Blst::g1_mul(&other.point, &self.secret));
         let shared = Zeroizing::new(Blst::g1_to_compressed(&shared));
         let key = Hkdf::<Sha256>::new(Some(&self.session), &*shared);
+
         let [first, second] = self.place.order([&self.point, others_point]);
         // Each MAC names its sender, so that nobody can send ours back.
         let macs = [b"1", b"2"].map(|sender| {
@@ -246,6 +256,7 @@ impl Counted {
                 .expect("32 bytes are within the limit of HKDF");
             mac
         });
+
         let [own, expected] = self.place.order(macs);
         Ok((Confirming { expected }, *own))
     }

@@ -1,4 +1,5 @@
-//! Keeps the unlock set and the admin set apart when either changes. The founding plan has its own check.
+//! Separation of duties between the unlock set and the admin set, checked when either changes. The plan of the initial
+//! key ceremony has its own check.
 //!
 //! Nobody may hold M shares of both. A person who can unlock and is also the security officer can take the HSM's keys
 //! and use them.
@@ -40,6 +41,7 @@ pub fn keep_from_recovered(plan: &Plan, backup: &Backup) -> Result<(), ApartErro
         return Ok(());
     };
     chain.extend(backup.admin_records().iter().cloned())?;
+
     let newest = std::slice::from_ref(chain.current());
     check(&plan.unlock, newest)?;
     hold_one_each(plan, newest)
@@ -64,6 +66,7 @@ fn check(unlock: &SetPlan, sets: &[SetDescription]) -> Result<(), ApartError> {
             });
         }
     }
+
     Ok(())
 }
 
@@ -83,17 +86,19 @@ pub fn keep_from_others(
             m_admin: admin.threshold.m(),
         });
     }
+
     let others = manifest.sets().filter(|(kind, _)| *kind != SetKind::Admin);
     for (kind, set) in others {
         if let Some(plan) = plan {
             plan.check_apart(SetKind::Admin, (kind, set))?;
         }
     }
+
     Ok(())
 }
 
 /// Refuses an approver who is in an admin set that holds, or may hold, an HSM's SO PIN, unless the plan allows it. The
-/// manifests are not enough for this check: they list only the founding admin set.
+/// manifests are not enough for this check: they list only the initial admin set.
 ///
 /// # Errors
 /// [`ApartError::OfficerApproves`], or an error reading `state`.
@@ -104,6 +109,7 @@ pub fn keep_from_approvers(
     let Some(approval) = approval else {
         return Ok(());
     };
+
     let sets = in_force(state)?;
     let holders = sets.iter().flat_map(SetDescription::roster);
     match approval.approver_among(holders.map(|holder| holder.sign_key)) {
@@ -118,15 +124,18 @@ fn in_force(state: &StateDir) -> Result<Vec<SetDescription>, StateError> {
     let Some(chain) = state.admin_chain()? else {
         return Ok(Vec::new());
     };
+
     let numbers = state.admin_numbers()?;
     let keys = state.chain().current().hsm_keys.iter();
     let newest = chain.number();
+
     // If an HSM's set is unknown, as after a restore, it may be any. A set number without a record is not trusted.
     let known = keys.map(|key| {
         let number = numbers.get(key.hsm.as_str()).copied();
         number.filter(|number| *number <= newest).unwrap_or(1)
     });
     let oldest = known.min().unwrap_or(1).clamp(1, newest);
+
     let sets = (oldest..=newest).filter_map(|number| chain.set(number));
     Ok(sets.cloned().collect())
 }
@@ -146,6 +155,7 @@ pub fn same_again(set: &SetDescription, copies: u8) -> Result<SetPlan, ApartErro
             recipient: recipient.map_err(|e| unusable(format!("recipient: {e}")))?,
         })
     };
+
     Ok(SetPlan {
         threshold: set.threshold(),
         holders: set.roster().iter().map(planned).collect::<Result<_, _>>()?,

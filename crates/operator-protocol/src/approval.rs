@@ -20,7 +20,7 @@ use crate::plan::{Approvable, ApprovalPlan, Approver, Plan, PlanHash};
 
 /// The domain separator for an approver's signature.
 pub const APPROVAL: Purpose = Purpose::new("dta plan approval v1");
-/// The maximum size of an approval in bytes, including the mail around it.
+/// The maximum size of an approval in bytes, including the email around it.
 pub const LONGEST_APPROVAL: u64 = 256 * 1024;
 
 /// The statement that an approver signs.
@@ -142,6 +142,7 @@ fn listed(given: &[Name], bad: &[Bad]) -> String {
         let names: Vec<_> = given.iter().map(Name::as_str).collect();
         text = format!(" ({})", names.join(", "));
     }
+
     for bad in bad {
         text.push_str(&format!("; {bad}"));
     }
@@ -208,6 +209,7 @@ impl SignedApproval {
             .iter()
             .find(|approver| approver.sign_key == sign_key)
             .ok_or_else(|| CannotApprove::NotAnApprover(name.clone()))?;
+
         let approval = Approval {
             v: Version1,
             plan: plan.hash().0,
@@ -216,6 +218,7 @@ impl SignedApproval {
             sign_key,
             time: now,
         };
+
         Ok(Self {
             signature: key.sign(APPROVAL, &approval.signed_bytes()),
             approval,
@@ -259,18 +262,21 @@ impl SignedApproval {
             sign_key,
             ..
         } = &self.approval;
+
         if *approved != plan.hash().0 {
             return Some(Fault::OtherPlan {
                 name: name.clone(),
                 plan: *approved,
             });
         }
+
         let named = |approver: &Approver| {
             approver.name.to_name() == *name && approver.sign_key == *sign_key
         };
         if !approvers.iter().any(named) {
             return Some(Fault::Stranger(name.clone()));
         }
+
         sign_key
             .verify(APPROVAL, &self.approval.signed_bytes(), &self.signature)
             .err()
@@ -303,6 +309,7 @@ impl Approved {
             approvals: Vec::new(),
             bad: Vec::new(),
         };
+
         for (source, signed) in approvals {
             let name = &signed.approval.name;
             let twice = approved
@@ -312,14 +319,17 @@ impl Approved {
             let fault = signed
                 .fault(plan, approvers)
                 .or_else(|| twice.then(|| Fault::Twice(name.clone())));
+
             match fault {
                 Some(fault) => approved.bad.push(Bad { source, fault }),
                 None => approved.approvals.push(signed),
             }
         }
+
         if approved.approvals.len() >= usize::from(needed) {
             return Ok(approved);
         }
+
         Err(NotApproved {
             needed,
             given: approved.names(),

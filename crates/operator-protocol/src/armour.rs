@@ -1,4 +1,5 @@
-//! Armour: a request, an answer, a holder's public file or an approval, as text that survives mail, chat, a serial console and a printer.
+//! Armour: a request, an answer, a holder's public file or an approval, as text that survives email, chat, a serial
+//! console and a printer.
 //!
 //! ```text
 //! -----BEGIN DTA SESSION REQUEST-----
@@ -9,8 +10,8 @@
 //!
 //! The label is `REQUEST` or `ANSWER` for sessions, and the whole title, such as `RESHARE REQUEST` or `HSM ANSWER`, otherwise.
 //!
-//! The text may be a whole saved mail. [`base::text`] undoes the changes that mail makes, and the checksum reveals any others. The checksum only detects
-//! accidents: the document's signature proves who wrote it.
+//! The text may be a whole saved email. [`base::text`] undoes the changes that email makes, and the checksum reveals
+//! any others. The checksum only detects accidents: the document's signature proves who wrote it.
 
 use base::text::{self, Block, NotText, Text};
 use base64::Engine;
@@ -138,12 +139,14 @@ impl Armoured {
             text.extend(line.iter().copied().map(char::from));
             text.push('\n');
         }
+
         let checksum = self.checksum(document);
         text.push_str(&format!("={checksum}\n{END}{}{DASHES}\n", self.title()));
         text
     }
 
-    /// Like [`Armoured::write`], after three sentences for the holder who gets this request. No reader believes them.
+    /// Like [`Armoured::write`], after three sentences for the holder who gets this request. No parser trusts those
+    /// sentences.
     pub(crate) fn write_request(
         self,
         document: &[u8],
@@ -167,8 +170,8 @@ impl Armoured {
         )
     }
 
-    /// Extracts the document of this kind from a text. If a mail thread has several, takes the least quoted one, which
-    /// is the newest.
+    /// Extracts the document of this kind from a text. If an email thread has several, takes the least quoted one,
+    /// which is the newest.
     pub fn read(self, text: &[u8]) -> Result<Vec<u8>, ArmourError> {
         let blocks = ours(text)?;
         let mut wanted = blocks.iter().filter(|block| Self::of(block) == Some(self));
@@ -179,6 +182,7 @@ impl Armoured {
                 wanted: self.described(),
             },
         })?;
+
         if wanted.any(|other| other.quoted == block.quoted && other.body != block.body) {
             return Err(ArmourError::Several);
         }
@@ -188,11 +192,13 @@ impl Armoured {
         if let Some(line) = block.damaged_line {
             return Err(ArmourError::Line(line));
         }
+
         let parts = block
             .body
             .rsplit_once('=')
             .filter(|(_, checksum)| !checksum.is_empty());
         let (body, checksum) = parts.ok_or(ArmourError::NoChecksum)?;
+
         let document = STANDARD.decode(body).ok();
         document
             .filter(|document| self.checksum(document) == checksum)
@@ -218,6 +224,7 @@ impl Armoured {
                 Self::Request | Self::ChangeRequest | Self::HsmRequest | Self::SplitRequest
             )
         };
+
         ours(text)
             .ok()?
             .iter()
@@ -237,17 +244,20 @@ fn ours(text: &[u8]) -> Result<Vec<Block>, ArmourError> {
     if text.len() > LONGEST_ARMOUR {
         return Err(ArmourError::TooLong(text.len()));
     }
+
     let among = |texts: &[Text]| {
         let blocks = texts.iter().flat_map(|text| text::blocks(text));
         Vec::from_iter(blocks.filter(|block| block.label.starts_with("DTA ")))
     };
     let whole = text::decode(text)?;
     let Parts { plain, html } = Parts::of(&whole);
+
     // An HTML part repeats the text part, and has lost its quoting.
     let found = [plain, html, vec![whole]]
         .into_iter()
         .map(|texts| among(&texts));
     let mut found = found.filter(|blocks| !blocks.is_empty());
+
     let mut blocks = found.next().unwrap_or_default();
     blocks.sort_by_key(|block| block.quoted);
     Ok(blocks)

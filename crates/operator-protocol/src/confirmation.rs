@@ -1,4 +1,4 @@
-//! An admin or domain holder's signed confirmation that their share was read back and opened.
+//! An admin or domain holder's signed confirmation that their share was read back and decrypted.
 //!
 //! Unlock holders sign the manifest itself. Admin and domain holders sign the line `dta set confirmation v1\n` and the
 //! canonical JSON of `index`, `manifest`, `set` and `v` = 1. Their confirmations go into the transcript.
@@ -53,6 +53,7 @@ impl SetConfirmation {
         if holder.name != self.name {
             return Err(SignatureInvalid);
         }
+
         let message = message(manifest, kind, self.index);
         holder
             .sign_key
@@ -68,6 +69,7 @@ fn message(manifest: ManifestHash, set: SetKind, index: ShareIndex) -> Vec<u8> {
         set: SetKind,
         v: Version1,
     }
+
     json::canonical(&Confirmed {
         index,
         manifest,

@@ -23,7 +23,7 @@ pub struct DrillReport {
     pub v: Version1,
     /// The D-TA: hash of its genesis manifest.
     pub authority: AuthorityId,
-    /// The domain set that opened the backup.
+    /// The domain set that decrypted the backup.
     pub domain_set: SetId,
     /// SHA-256 of the backup.
     pub backup: Hex<32>,
@@ -31,7 +31,7 @@ pub struct DrillReport {
     pub made: Timestamp,
     /// The registry's generation in the backup.
     pub generation: u64,
-    /// Every master key in service. The drill opened each secret and checked it against its commitment.
+    /// Every master key in service. The drill decrypted each secret and checked it against its commitment.
     pub keys: Vec<ProvenKey>,
     /// When the drill was held, by the clock of the machine that ran it.
     pub time: Timestamp,
@@ -72,7 +72,7 @@ pub struct DrillSignature {
 #[serde(deny_unknown_fields)]
 pub struct SignedReport {
     pub report: DrillReport,
-    /// In the order the shares were entered.
+    /// The holders' signatures, in the order in which the shares were entered.
     pub signatures: Vec<DrillSignature>,
 }
 
@@ -102,11 +102,13 @@ impl SignedReport {
         if report.authority != chain.authority_id() {
             return Err(DrillError::OtherAuthority(report.authority));
         }
+
         let domain = chain.current().domain.as_ref();
         let set = &domain.ok_or(DrillError::NoDomainSet)?.set;
         if report.domain_set != set.set_id() {
             return Err(DrillError::OtherSet(report.domain_set));
         }
+
         let message = json::canonical(report);
         let mut holders: Vec<Holder> = Vec::new();
         for signature in &self.signatures {
@@ -115,15 +117,18 @@ impl SignedReport {
                 .holder(signature.index)
                 .filter(|holder| holder.name == signature.name)
                 .ok_or_else(bad)?;
+
             let verified = holder
                 .sign_key
                 .verify(DRILL, &message, &signature.signature);
             verified.map_err(|_| bad())?;
+
             if holders.iter().any(|before| before.index == holder.index) {
                 return Err(bad());
             }
             holders.push(holder.clone());
         }
+
         let need = set.threshold().m();
         if holders.len() < usize::from(need) {
             return Err(DrillError::TooFew {
@@ -131,6 +136,7 @@ impl SignedReport {
                 need,
             });
         }
+
         Ok(holders)
     }
 }

@@ -20,7 +20,7 @@ pub struct HeldBy {
 }
 
 impl HeldBy {
-    /// Extracts this from the transcript of a founding, a recovery or a reshare. `chain` supplies the node keys.
+    /// Reads the transcript of an initial key ceremony, a recovery or a reshare. `chain` supplies the node keys.
     pub fn of_transcript(bytes: &[u8], chain: &ManifestChain) -> Result<Self, BadTranscript> {
         let nodes = |hash: ManifestHash| {
             let manifests = chain.manifests().iter().map(|signed| &signed.manifest);
@@ -28,6 +28,7 @@ impl HeldBy {
                 .filter(move |manifest| manifest.hash() == hash)
                 .flat_map(|manifest| &manifest.node_keys)
         };
+
         if CeremonyKind::of_transcript(bytes)? == CeremonyKind::Reshare {
             let signed = Signed::<ReshareTranscript>::parse(bytes)?;
             let told = &signed.transcript;

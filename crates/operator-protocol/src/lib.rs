@@ -1,4 +1,4 @@
-//! What operators, holders and the authority say to each other. Both ends use this crate, so it has no terminal, reads no
+//! The messages between operators, holders and the authority. Both ends use this crate, so it has no terminal, reads no
 //! holder's key file and runs no age plugin.
 //!
 //! | module | what |

@@ -75,9 +75,11 @@ pub fn check_kept(
                 log.check_keepsake_under(kept, &verifier_key(chain.authority_id(), node))?;
             }
         }
+
         if signed.manifest.authorised_by == Some(quorum::SetKind::Domain) {
             break;
         }
     }
+
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The texts in a mail that somebody has saved whole, with its headers.
+//! Extracts the texts from an email that somebody has saved whole, with its headers.
 
 use base::text::{self, Text};
 use mail_parser::decoders::html::html_to_text;
@@ -7,22 +7,23 @@ use mail_parser::{Message, MessageParser, PartType};
 /// A text with more parts is not taken apart. Each level of nesting needs one, so this bounds the depth too.
 const MOST_PARTS: usize = 200;
 
-/// The decoded parts of a mail, and of the mails that it forwards.
+/// The decoded parts of an email, and of the emails that it forwards.
 #[derive(Default)]
 pub(crate) struct Parts {
     /// Plain text, and the attachments that are text.
     pub(crate) plain: Vec<Text>,
-    /// Without their markup.
+    /// The HTML parts, without their markup.
     pub(crate) html: Vec<Text>,
 }
 
 impl Parts {
-    /// Empty unless `text` is a MIME mail.
+    /// Splits a MIME email into its parts. Any other text has none.
     pub(crate) fn of(text: &str) -> Self {
         let count = |field: &[u8]| {
             let windows = text.as_bytes().windows(field.len());
             windows.filter(|it| it.eq_ignore_ascii_case(field)).count()
         };
+
         let (types, mut parts) = (count(b"content-type"), Self::default());
         if (types > 0 || count(b"content-transfer-encoding") > 0)
             && types <= MOST_PARTS
@@ -30,6 +31,7 @@ impl Parts {
         {
             parts.add(&mail);
         }
+
         parts
     }
 

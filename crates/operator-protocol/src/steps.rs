@@ -10,7 +10,7 @@ use crate::transcript::StepRecord;
 pub struct Step {
     /// The step's name in a transcript, such as `seal-key`.
     pub name: &'static str,
-    /// What it established, in words.
+    /// What the step established, in words.
     pub line: String,
 }
 

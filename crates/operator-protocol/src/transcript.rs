@@ -25,14 +25,14 @@ pub const TOOL: &str = concat!("dta ", env!("CARGO_PKG_VERSION"));
 /// The domain separator for the node key's signature on a transcript.
 pub const TRANSCRIPT: Purpose = Purpose::new("dta transcript v1");
 
-/// Which ceremony it was.
+/// The kind of ceremony that a transcript records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum CeremonyKind {
-    /// A D-TA was founded.
+    /// A D-TA was initialised.
     Init,
-    /// A founding was rehearsed; there is no D-TA.
+    /// An initial key ceremony was rehearsed; there is no D-TA.
     Rehearsal,
     /// A D-TA got new holders; its transcript is a [`crate::change::reshare::ReshareTranscript`].
     Reshare,
@@ -131,7 +131,7 @@ pub struct Authorisation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StepRecord {
-    /// From 1.
+    /// The step's number, from 1.
     pub number: u32,
     /// The step's name, such as `seal-key`.
     pub step: String,
@@ -180,7 +180,7 @@ pub struct Transcript {
     pub node: Name,
 }
 
-/// An account of a ceremony that a node key signs.
+/// A transcript of any kind of ceremony, which a node key signs.
 pub trait Account: Serialize + DeserializeOwned {
     /// What the node key signs.
     #[must_use]
@@ -204,7 +204,7 @@ pub struct Signed<T> {
     pub signature: Hex<64>,
 }
 
-/// The signed transcript of a founding, a rehearsal or a recovery.
+/// The signed transcript of an initial key ceremony, a rehearsal or a recovery.
 pub type SignedTranscript = Signed<Transcript>;
 
 /// The input is not a valid transcript.
@@ -232,6 +232,7 @@ impl CeremonyKind {
         struct Inner {
             ceremony: CeremonyKind,
         }
+
         let outer: Outer = serde_json::from_slice(bytes)?;
         Ok(outer.transcript.ceremony)
     }

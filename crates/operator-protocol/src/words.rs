@@ -1,5 +1,5 @@
-//! Hashes as words to read out. 32 bytes become 24 words from the English BIP-39 list. The last word includes an
-//! eight-bit checksum.
+//! Fingerprints: hashes as words to read out. 32 bytes become 24 words from the English BIP-39 list. The last word
+//! includes an eight-bit checksum.
 //!
 //! Use this only for public hashes: nothing here is wiped from memory.
 
@@ -91,6 +91,7 @@ pub fn to_hash(text: &str) -> Result<[u8; 32], BadWords> {
     if words.len() != WORDS {
         return Err(BadWords::Count(words.len()));
     }
+
     let mnemonic =
         Mnemonic::parse_in_normalized(Language::English, &words.join(" ")).map_err(|error| {
             match error {
@@ -101,6 +102,7 @@ pub fn to_hash(text: &str) -> Result<[u8; 32], BadWords> {
                 _ => BadWords::Checksum,
             }
         })?;
+
     let (entropy, length) = mnemonic.to_entropy_array();
     entropy[..length].try_into().map_err(|_| BadWords::Checksum)
 }
@@ -127,6 +129,7 @@ impl Typed {
             let what = format!("word {} is not on the list of words", at + 1);
             return Err(refused(what).remedy_is(again));
         }
+
         Ok(Self(typed))
     }
 

@@ -6,8 +6,8 @@
 //! Each new set has an [`AdminRecord`], signed by M holders of the previous set. Genesis is record 1. The set of
 //! record n has epoch n, so a share identifies its set. A set's SO PIN on each HSM is [`crate::QuorumSecret::so_pin`].
 //!
-//! At least M holders of a new set must confirm that they could open their share. The record names those who did not,
-//! and its M signers vouch for that list. Records are public. Only the token knows which record's PIN is in force.
+//! At least M holders of a new set must confirm that they could decrypt their share. The record names those who did
+//! not, and its M signers attest to that list. Records are public. Only the token knows which record's PIN is in force.
 
 use std::collections::BTreeSet;
 
@@ -180,6 +180,7 @@ impl AdminChain {
                 None => self.append(other)?,
             }
         }
+
         Ok(())
     }
 
@@ -233,6 +234,7 @@ impl AdminChain {
         let admin = std::iter::once(&self.genesis).chain(earlier);
         let others = admin.map(|set| (SetKind::Admin, set.set_id()));
         let known = self.known.iter().copied();
+
         Some(Collector::for_set(
             self.authority,
             (SetKind::Admin, set),
@@ -261,6 +263,7 @@ impl AdminChain {
         if record.predecessor != self.head() {
             return Err(AdminFault::OtherPredecessor);
         }
+
         let set_id = record.set.set_id();
         let mut used = self
             .known
@@ -270,9 +273,11 @@ impl AdminChain {
         if used.any(|id| id == set_id) {
             return Err(AdminFault::SetIdAgain { set_id });
         }
+
         if record.hsms.is_empty() {
             return Err(AdminFault::NoHsm);
         }
+
         let before = self.current();
         let hash = record.hash();
         let signed = check_each(&next.signatures, before, (RECORD, hash.as_bytes()))?;
@@ -282,6 +287,7 @@ impl AdminChain {
                 need: before.threshold().m(),
             });
         }
+
         check_confirmations(next)
     }
 }
@@ -296,6 +302,7 @@ fn check_confirmations(next: &SignedAdminRecord) -> Result<(), AdminFault> {
     } = &next.record;
     let message = confirmed_bytes(authority, set);
     let confirmed = check_each(&next.confirmations, set, (CONFIRMATION, &message))?;
+
     let absent: Vec<ShareIndex> = set
         .threshold()
         .indexes()
@@ -304,12 +311,14 @@ fn check_confirmations(next: &SignedAdminRecord) -> Result<(), AdminFault> {
     if absent != *waived {
         return Err(AdminFault::Waived);
     }
+
     if confirmed.len() < usize::from(set.threshold().m()) {
         return Err(AdminFault::TooFewConfirmations {
             have: confirmed.len(),
             need: set.threshold().m(),
         });
     }
+
     Ok(())
 }
 
@@ -334,11 +343,13 @@ fn check_each(
         if !seen.insert(*index) {
             return Err(AdminFault::SignedTwice { name: name() });
         }
+
         holder
             .sign_key
             .verify(purpose, message, signature)
             .map_err(|_| AdminFault::BadSignature { name: name() })?;
     }
+
     Ok(seen)
 }
 

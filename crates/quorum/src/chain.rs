@@ -39,12 +39,14 @@ impl ManifestChain {
         let mut manifests = manifests.into_iter();
         let genesis = manifests.next().ok_or(ChainError::Empty)?;
         check_genesis(&genesis).map_err(|fault| ChainError::Fault { number: 1, fault })?;
+
         let mut chain = Self {
             manifests: vec![genesis],
         };
         for next in manifests {
             chain.append(next)?;
         }
+
         Ok(chain)
     }
 
@@ -148,7 +150,7 @@ pub enum ChainFault {
     /// Genesis is not at epoch 1.
     #[error("a genesis manifest must have epoch 1, not {epoch}")]
     GenesisEpoch { epoch: Epoch },
-    /// It names a different predecessor.
+    /// The manifest names a different predecessor.
     #[error("it does not follow manifest {expected}")]
     WrongPredecessor {
         /// The hash of the previous manifest.
@@ -162,7 +164,7 @@ pub enum ChainFault {
         /// The name in the chain.
         want: Name,
     },
-    /// Neither the same epoch nor the next.
+    /// The manifest has neither the same epoch as its predecessor nor the next.
     #[error("epoch {have} cannot follow epoch {current}")]
     EpochJump {
         have: Epoch,
@@ -200,7 +202,7 @@ pub enum ChainFault {
     /// A recovery within one epoch.
     #[error("a recovery must begin a new epoch, but this one keeps epoch {epoch}")]
     RecoveredWithinEpoch { epoch: Epoch },
-    /// It reuses a set id from an earlier epoch.
+    /// The manifest reuses a set id from an earlier epoch.
     #[error("it reuses set id {set_id}")]
     SetIdAgain { set_id: SetId },
     /// A signer is not entitled to sign.
@@ -242,6 +244,7 @@ pub enum ChainFault {
 fn check_genesis(signed: &SignedManifest) -> Result<(), ChainFault> {
     let manifest = &signed.manifest;
     manifest.check()?;
+
     if manifest.predecessor.is_some() {
         return Err(ChainFault::GenesisWithPredecessor);
     }
@@ -252,6 +255,7 @@ fn check_genesis(signed: &SignedManifest) -> Result<(), ChainFault> {
     if manifest.authorised_by.is_some() {
         return Err(ChainFault::GenesisRecovered);
     }
+
     let everyone = usize::from(manifest.unlock.threshold().n());
     check_signatures(signed, &manifest.unlock, everyone)
 }
@@ -259,6 +263,7 @@ fn check_genesis(signed: &SignedManifest) -> Result<(), ChainFault> {
 fn check_successor(chain: &ManifestChain, signed: &SignedManifest) -> Result<(), ChainFault> {
     let (current, next) = (chain.current(), &signed.manifest);
     next.check()?;
+
     let expected = current.hash();
     if next.predecessor != Some(expected) {
         return Err(ChainFault::WrongPredecessor { expected });
@@ -269,6 +274,7 @@ fn check_successor(chain: &ManifestChain, signed: &SignedManifest) -> Result<(),
             want: current.authority.clone(),
         });
     }
+
     check_sets(chain, next)?;
     let signers = signers(current, next)?;
     check_signatures(signed, signers, usize::from(signers.threshold().m()))
@@ -282,6 +288,7 @@ fn check_sets(chain: &ManifestChain, next: &Manifest) -> Result<(), ChainFault> 
     if next.admin != current.admin {
         return Err(ChainFault::AdminSetChanged);
     }
+
     if new.epoch() == old.epoch() {
         if new != old || next.check_value != current.check_value {
             return Err(ChainFault::ChangedWithinEpoch);
@@ -291,12 +298,14 @@ fn check_sets(chain: &ManifestChain, next: &Manifest) -> Result<(), ChainFault> 
         }
         return Ok(());
     }
+
     if old.epoch().next() != Some(new.epoch()) {
         return Err(ChainFault::EpochJump {
             have: new.epoch(),
             current: old.epoch(),
         });
     }
+
     refuse_used(chain, new)?;
     match &next.domain {
         None if current.domain.is_some() => Err(ChainFault::DomainSetDropped),
@@ -327,10 +336,12 @@ fn signers<'c>(current: &'c Manifest, next: &Manifest) -> Result<&'c SetDescript
     if next.authorised_by.is_none() {
         return Ok(&current.unlock);
     }
+
     let epoch = next.unlock.epoch();
     if epoch == current.unlock.epoch() {
         return Err(ChainFault::RecoveredWithinEpoch { epoch });
     }
+
     let domain = current.domain.as_ref();
     let domain = domain.ok_or(ChainFault::RecoveredWithoutDomainSet)?;
     Ok(&domain.set)
@@ -345,6 +356,7 @@ fn check_signatures(
 ) -> Result<(), ChainFault> {
     let hash = signed.manifest.hash();
     let mut seen = BTreeSet::new();
+
     for signature in &signed.signatures {
         let holder = signers
             .holder(signature.index)
@@ -353,15 +365,18 @@ fn check_signatures(
                 index: signature.index,
                 name: signature.name.clone(),
             })?;
+
         let name = || holder.name.clone();
         if !seen.insert(holder.index) {
             return Err(ChainFault::SignedTwice { name: name() });
         }
+
         holder
             .sign_key
             .verify(Purpose::MANIFEST, hash.as_bytes(), &signature.signature)
             .map_err(|_| ChainFault::BadSignature { name: name() })?;
     }
+
     if seen.len() < need {
         let missing = signers.roster().iter().filter(|h| !seen.contains(&h.index));
         return Err(ChainFault::TooFewSignatures {
@@ -370,6 +385,7 @@ fn check_signatures(
             missing: missing.map(|holder| holder.name.clone()).collect(),
         });
     }
+
     check_node_signature(signed)
 }
 
@@ -377,6 +393,7 @@ fn check_node_signature(signed: &SignedManifest) -> Result<(), ChainFault> {
     let Some(signature) = &signed.node_signature else {
         return Ok(());
     };
+
     let mut keys = signed.manifest.node_keys.iter();
     keys.find(|key| key.node == signature.node)
         .and_then(|key| {

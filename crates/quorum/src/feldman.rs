@@ -122,12 +122,14 @@ impl Commitments {
         if points.is_empty() || points.len() > usize::from(Threshold::MAX_HOLDERS) {
             return Err(CommitmentsError::Count { have: points.len() });
         }
+
         let decode = |(at, bytes): (usize, &[u8; 48])| {
             Option::<G1Affine>::from(G1Affine::from_compressed(bytes))
                 .filter(|point| !bool::from(point.is_identity()))
                 .map(G1Projective::from)
                 .ok_or(CommitmentsError::Point { number: at + 1 })
         };
+
         let points: Result<_, _> = points.iter().enumerate().map(decode).collect();
         Ok(Self::of_points(points?))
     }
@@ -164,11 +166,13 @@ impl Commitments {
         if points.len() != self.verifiers.len() {
             return None;
         }
+
         // With M = 1, every value is the secret. `vsss-rs` does not support that case.
         let secret = Zeroizing::new(match points.as_slice() {
             [only] => only.value().0,
             several => several.combine().ok()?.0,
         });
+
         let commitment = G1Projective::generator() * *secret;
         (commitment == self.verifiers[0].0).then(|| QuorumSecret::of_scalar(secret))
     }

@@ -108,6 +108,7 @@ impl Manifest {
         if self.node_keys.is_empty() {
             return Err(ManifestError::NoNode);
         }
+
         for (at, key) in self.hsm_keys.iter().enumerate() {
             if self.hsm_keys[..at].iter().any(|other| other.hsm == key.hsm) {
                 return Err(ManifestError::HsmTwice {
@@ -115,6 +116,7 @@ impl Manifest {
                 });
             }
         }
+
         for (at, key) in self.node_keys.iter().enumerate() {
             if self.node_keys[..at]
                 .iter()
@@ -125,6 +127,7 @@ impl Manifest {
                 });
             }
         }
+
         self.check_sets()?;
         self.check_suites()
     }
@@ -138,11 +141,13 @@ impl Manifest {
                     epoch: set.epoch(),
                 });
             }
+
             let mut others = self.sets().take(at);
             if let Some((other, _)) = others.find(|(_, other)| other.set_id() == set.set_id()) {
                 return Err(ManifestError::OneIdForTwoSets { kind, other });
             }
         }
+
         if let Some(kind @ (SetKind::Unlock | SetKind::Admin)) = self.authorised_by {
             return Err(ManifestError::AuthorisedBy { kind });
         }
@@ -156,6 +161,7 @@ impl Manifest {
         if suites.is_empty() {
             return Err(ManifestError::NoSuite);
         }
+
         for (at, suite) in suites.iter().enumerate() {
             if suites[..at].contains(suite) {
                 return Err(ManifestError::SuiteTwice {
@@ -163,6 +169,7 @@ impl Manifest {
                 });
             }
         }
+
         Ok(())
     }
 }
@@ -234,6 +241,7 @@ impl NodeKey {
         if !fits {
             return Err(ManifestError::NodeKeyShape { node, algorithm });
         }
+
         Ok(Self {
             node,
             algorithm,

@@ -36,6 +36,7 @@ impl FromStr for Name {
         if text.starts_with(' ') || text.ends_with(' ') || text.contains("  ") {
             return Err(NameError::Spaces);
         }
+
         let printable = |c: char| c == ' ' || c.is_ascii_punctuation() || c.is_alphanumeric();
         match text.chars().find(|&c| !printable(c)) {
             Some(character) => Err(NameError::Character { character }),
@@ -86,13 +87,13 @@ pub enum NameError {
         "a name consists of letters, digits, punctuation and spaces; {character:?} is not allowed"
     )]
     Character {
-        /// The first one.
+        /// The first such character.
         character: char,
     },
 }
 
-/// A holder's age recipient (`age1...`, native or from a plugin). The holder's shares are sealed to it. This type
-/// checks only the format; `ceremony` checks that sealing works.
+/// A holder's age recipient (`age1...`, native or from a plugin). The holder's shares are encrypted to it. This type
+/// checks only the format; `ceremony` checks that encryption works.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Recipient(String);
@@ -198,6 +199,7 @@ impl FromStr for Timestamp {
             let days = in_range.then(|| days_from_civil(year, month, day))?;
             Self::from_unix_seconds(days * SECONDS_A_DAY + hour * 3600 + minute * 60 + second)
         };
+
         parse()
             .filter(|time| time.to_string() == text)
             .ok_or(TimestampError)
@@ -231,6 +233,7 @@ fn civil_from_days(days: u64) -> (u64, u64, u64) {
     let year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+
     let march_month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * march_month + 2) / 5 + 1;
     let month = if march_month < 10 {
@@ -238,6 +241,7 @@ fn civil_from_days(days: u64) -> (u64, u64, u64) {
     } else {
         march_month - 9
     };
+
     let year = era * 400 + year_of_era + u64::from(month <= 2);
     (year, month, day)
 }

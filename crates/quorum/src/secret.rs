@@ -37,8 +37,8 @@ impl QuorumSecret {
         self.derive(set_id, &[b"dta k_quorum v1"])
     }
 
-    /// For a **domain** set: the X25519 private key that opens the escrowed master secrets, with info `dta domain key
-    /// v1`.
+    /// For a **domain** set: the X25519 private key that decrypts the escrowed master secrets, with info
+    /// `dta domain key v1`.
     pub fn domain_key(&self, set_id: &SetId) -> DomainSecretKey {
         DomainSecretKey(Box::new(self.derive(set_id, &[b"dta domain key v1"])))
     }
@@ -77,7 +77,8 @@ impl fmt::Debug for QuorumSecret {
     }
 }
 
-/// The X25519 private key (RFC 7748) of a domain set: opens every escrow. Wiped when dropped, neither cloned nor printed.
+/// The X25519 private key (RFC 7748) of a domain set, which decrypts every escrow. Wiped when dropped, neither cloned
+/// nor printed.
 pub struct DomainSecretKey(Box<Zeroizing<[u8; 32]>>);
 
 impl DomainSecretKey {
@@ -104,7 +105,7 @@ impl fmt::Debug for DomainSecretKey {
 pub struct DomainPublicKey([u8; 32]);
 
 impl DomainPublicKey {
-    /// Accepts any 32 bytes. HPKE refuses a key of small order later, when something is sealed to it.
+    /// Accepts any 32 bytes. HPKE refuses a key of small order later, when something is encrypted to it.
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }

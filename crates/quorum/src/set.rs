@@ -62,7 +62,7 @@ pub struct Holder {
     pub name: Name,
     /// The Ed25519 key that verifies this holder's signatures.
     pub sign_key: HolderKey,
-    /// This holder's shares are sealed to this recipient.
+    /// This holder's shares are encrypted to this recipient.
     pub recipient: Recipient,
 }
 
@@ -98,6 +98,7 @@ impl SetDescription {
                 n: threshold.n(),
             });
         }
+
         for (holder, index) in roster.iter().zip(threshold.indexes()) {
             if holder.index != index {
                 return Err(SetError::RosterOrder {
@@ -108,12 +109,14 @@ impl SetDescription {
             }
         }
         refuse_twins(&roster)?;
+
         if commitments.m() != threshold.m() {
             return Err(SetError::Commitments {
                 have: commitments.m(),
                 m: threshold.m(),
             });
         }
+
         Ok(Self {
             set_id,
             epoch,
@@ -156,7 +159,7 @@ impl SetDescription {
         self.roster.iter().find(|holder| holder.sign_key == *key)
     }
 
-    /// Each share is verified against these.
+    /// The commitments against which each share is verified.
     pub fn commitments(&self) -> &Commitments {
         &self.commitments
     }
@@ -220,6 +223,7 @@ fn refuse_twins(roster: &[Holder]) -> Result<(), SetError> {
             } else {
                 continue;
             };
+
             return Err(SetError::Twins {
                 first: first.name.clone(),
                 second: second.name.clone(),
@@ -227,6 +231,7 @@ fn refuse_twins(roster: &[Holder]) -> Result<(), SetError> {
             });
         }
     }
+
     Ok(())
 }
 

@@ -70,6 +70,7 @@ impl Share {
     pub fn encode(&self) -> Zeroizing<Vec<u8>> {
         let name = self.holder.as_str().as_bytes();
         let mut out = Zeroizing::new(Vec::with_capacity(FIXED_BYTES + name.len()));
+
         out.extend_from_slice(MAGIC);
         out.push(VERSION);
         out.extend_from_slice(self.genesis.as_bytes());
@@ -79,6 +80,7 @@ impl Share {
         out.push(u8::try_from(name.len()).expect("a name has at most 64 bytes"));
         out.extend_from_slice(name);
         out.extend_from_slice(&*self.value.to_be_bytes());
+
         let checksum = checksum(&out);
         out.extend_from_slice(&checksum);
         out
@@ -90,15 +92,18 @@ impl Share {
     /// When they are not a complete, undamaged version 1 share.
     pub fn decode(bytes: &[u8]) -> Result<Self, ShareError> {
         behind_version(bytes)?;
+
         let length = ShareError::Length { have: bytes.len() };
         let (body, sum) = bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(length)?;
         if checksum(body) != *sum {
             return Err(ShareError::Checksum);
         }
+
         let (header, fields) = ShareHeader::decode_prefix(body)?;
         let value: &[u8; 32] = fields.try_into().map_err(|_| length)?;
         let value = ShareValue::from_be_bytes(header.index, value)
             .ok_or(ShareError::Field { what: "value" })?;
+
         Ok(Self {
             genesis: header.genesis,
             set_id: header.set_id,
@@ -151,6 +156,7 @@ impl ShareHeader {
             .ok()
             .and_then(|name| name.parse().ok())
             .ok_or(ShareError::Field { what: "name" })?;
+
         let header = Self {
             genesis,
             set_id,

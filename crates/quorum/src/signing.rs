@@ -36,6 +36,7 @@ impl Purpose {
                 && bytes[3] == b' ',
             "a purpose begins with `dta `"
         );
+
         let mut at = 0;
         while at < bytes.len() {
             assert!(
@@ -44,6 +45,7 @@ impl Purpose {
             );
             at += 1;
         }
+
         Self(line)
     }
 

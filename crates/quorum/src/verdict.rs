@@ -260,6 +260,7 @@ impl Collector {
         if have < need {
             return Err(CombineError::NotEnough { have, need });
         }
+
         let values = self.accepted.values().take(usize::from(need));
         self.set
             .commitments()
@@ -281,6 +282,7 @@ impl Collector {
                 holder: share.holder,
             });
         }
+
         Ok(share)
     }
 
@@ -295,6 +297,7 @@ impl Collector {
         if share.threshold != self.set.threshold() {
             return Err(header("threshold"));
         }
+
         let holder = self
             .set
             .holder(share.index)
@@ -302,12 +305,14 @@ impl Collector {
         if holder.name != share.holder {
             return Err(header("holder"));
         }
+
         if share.index != signer {
             return Err(Verdict::WrongHolder {
                 belongs_to: share.holder.clone(),
                 index: share.index,
             });
         }
+
         Ok(())
     }
 
@@ -316,12 +321,14 @@ impl Collector {
         let ours = share.genesis == self.authority_id;
         let mut others = self.others.iter().filter(|_| ours);
         let kind = others.find_map(|(kind, id)| (*id == share.set_id).then_some(*kind));
+
         if kind == Some(self.kind) {
             return Err(Verdict::StaleEpoch {
                 epoch: share.epoch,
                 current: self.set.epoch(),
             });
         }
+
         if !ours || share.set_id != self.set.set_id() {
             return Err(Verdict::OtherSet {
                 kind,
@@ -330,9 +337,11 @@ impl Collector {
                 set_id: share.set_id,
             });
         }
+
         if share.epoch != self.set.epoch() {
             return Err(damaged(Damage::Header("epoch")));
         }
+
         Ok(())
     }
 }

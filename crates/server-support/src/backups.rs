@@ -1,4 +1,4 @@
-//! When a site's backup folder was last completed and last copied off the machine, and with which backup.
+//! When an instance's backup folder was last completed and last copied off the machine, and with which backup.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,12 +16,12 @@ const DISK_PATIENCE: Duration = Duration::from_secs(1);
 pub const OVERDUE: Duration = Duration::from_secs(48 * 3_600);
 pub const LONGEST_STAMP: u64 = 4_096;
 
-/// What a [`Stamp`] holds.
+/// The contents of a [`Stamp`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamped {
     /// The name of the state's file in the folder.
     pub backup: String,
-    /// The fingerprint of the keys, customers and holders in that backup.
+    /// The state digest of the keys, customers and holders in that backup.
     pub fingerprint: Hash,
     /// The hashes of the state's file and of the configuration's.
     pub sha256: [Hash; 2],
@@ -94,7 +94,8 @@ impl FolderMetrics {
         }
     }
 
-    /// `fingerprint` returns the site's present fingerprint, and may wait for a disk.
+    /// Adds the stamps to a scrape. `state_digest` returns the instance's current state digest, and may wait for a
+    /// disk.
     pub async fn measure(
         &self,
         scrape: &mut Scrape,
@@ -103,6 +104,7 @@ impl FolderMetrics {
         let Some(folder) = self.folder.clone() else {
             return;
         };
+
         let look = async {
             let turn = Arc::clone(&self.turn).acquire_owned().await;
             tokio::task::spawn_blocking(move || {
@@ -112,6 +114,7 @@ impl FolderMetrics {
                     let both = stamp.read(&folder).zip(present);
                     both.is_some_and(|(stamped, present)| stamped.fingerprint != present)
                 };
+
                 let stamps = [Stamp::Made, Stamp::Copied];
                 (
                     stamps.map(|stamp| stamp.age(&folder)),
@@ -120,6 +123,7 @@ impl FolderMetrics {
             })
             .await
         };
+
         let Ok(Ok((ages, outdated))) = tokio::time::timeout(DISK_PATIENCE, look).await else {
             return;
         };

@@ -56,9 +56,11 @@ fn read_with<T>(
         path: path.to_owned(),
         source,
     };
+
     let bytes = base::text::read_bytes(path, base::text::LONGEST_FILE).map_err(unread)?;
     let text = base::text::decode(&bytes)
         .map_err(|error| unread(io::Error::new(io::ErrorKind::InvalidData, error)))?;
+
     let hash = base::sha256(&bytes).0;
     base::text::parse(&text, |text| parser(text, hash))
 }
@@ -120,6 +122,7 @@ impl TryFrom<String> for HostPort {
         let endpoint =
             wire::address::Endpoint::parse(&format!("https://{text}")).map_err(|_| refused())?;
         let wire::address::Endpoint { host, port, .. } = endpoint;
+
         // The port must come last, even in an address with brackets.
         if !text.ends_with(&format!(":{port}")) {
             return Err(refused());

@@ -1,7 +1,7 @@
 //! Shares memory and cores fairly among parties.
 //!
-//! A party holds a **place** while it uses memory. It may hold no more places than are still free. One party alone gets
-//! half and two get a third each, which leaves room for newcomers.
+//! A party holds a **reservation** while it uses memory. It may hold no more units than are still free. One party alone
+//! gets half and two get a third each, which leaves room for newcomers.
 //!
 //! A party needs a **turn** to use a core. Each party has its own queue, and only the head of each joins the common
 //! queue, where the party that has used least goes first. A party that floods the service therefore delays only itself.
@@ -20,7 +20,7 @@ use thiserror::Error;
 use crate::lull::Lull;
 use crate::turns::{Permit, Turns};
 
-/// A party with more places than this has a backlog.
+/// A party that has reserved more units than this has a backlog.
 const FEW: u32 = 4;
 
 thread_local! {
@@ -33,7 +33,7 @@ pub(crate) fn note_rest() {
     HAS_RESTED.set(true);
 }
 
-/// Places and turns of one kind.
+/// Shares one resource among parties, through reservations and turns.
 #[derive(Debug)]
 pub struct Fair<P> {
     limits: Limits,
@@ -49,7 +49,7 @@ pub struct Fair<P> {
 /// The available capacity.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Units of place across all parties.
+    /// The units that all parties together may reserve.
     pub places: u32,
     /// The most units that one party may hold.
     pub places_each: u32,
@@ -57,7 +57,7 @@ pub struct Limits {
     pub turns: usize,
 }
 
-/// No place is free, or this party already holds its fair share.
+/// No capacity is free, or this party already holds its fair share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("too many requests are in progress")]
 pub struct NoPlace;
@@ -69,7 +69,7 @@ struct Book<P> {
     /// The last party that had a turn with a backlog. A flood runs dry now and then. If its next request caused a pause,
     /// no occasional party could cause one for that long.
     busy: Option<P>,
-    /// The parties that hold places.
+    /// The parties that hold reservations.
     parties: HashMap<P, Party>,
 }
 
@@ -89,7 +89,7 @@ struct Line {
 }
 
 impl<P: Clone + Eq + Hash> Fair<P> {
-    /// All places are free.
+    /// A queue whose whole capacity is free.
     pub fn new(limits: Limits) -> Arc<Self> {
         Self::with(limits, false)
     }
@@ -114,13 +114,14 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         })
     }
 
-    /// Takes a place of `size` units without waiting, or fails.
+    /// Reserves `size` units without waiting, or fails.
     pub fn enter(self: &Arc<Self>, party: P, size: u32) -> Result<Place<P>, NoPlace> {
         let mut book = self.book();
         let held = book.parties.get(&party).map_or(0, |party| party.held);
         let free = self.limits.places.saturating_sub(book.taken);
         let wanted = held.saturating_add(size);
-        // Free places after this one is taken. A new party may take the last.
+
+        // The free units after this reservation. A new party may take the last.
         let left = if held == 0 {
             free
         } else {
@@ -129,6 +130,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         if wanted > left || wanted > self.limits.places_each {
             return Err(NoPlace);
         }
+
         book.taken += size;
         let entry = book.parties.entry(party.clone()).or_insert_with(|| Party {
             held: 0,
@@ -137,6 +139,7 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         entry.held += size;
         let line = Arc::clone(&entry.line);
         drop(book);
+
         Ok(Place(Arc::new(Taken {
             fair: Arc::clone(self),
             party,
@@ -161,26 +164,26 @@ impl<P: Clone + Eq + Hash> Fair<P> {
         self.book().lull.as_ref().is_some_and(is_recent)
     }
 
-    /// Whether anyone holds a place.
+    /// Whether anyone holds a reservation.
     pub fn is_in_use(&self) -> bool {
         self.book().taken > 0
     }
 
-    /// The book stays consistent, so a poisoned lock is safe to use.
+    /// The tracker stays consistent, so a poisoned lock is safe to use.
     fn book(&self) -> MutexGuard<'_, Book<P>> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A place, released when it and its turns are dropped.
+/// A party's share of a queue's capacity, released when it and its turns are dropped.
 #[derive(Debug)]
 pub struct Place<P: Clone + Eq + Hash>(Arc<Taken<P>>);
 
-/// A turn, which ends on drop. Move it into work that cannot be cancelled, so that the party is still charged the place
-/// and the turn after its request goes away.
+/// A turn, which ends on drop. Move it into work that cannot be cancelled, so that the party is still charged the
+/// reservation and the turn after its request goes away.
 #[derive(Debug)]
 pub struct Turn<P: Clone + Eq + Hash> {
-    // Dropped first, so that the place is free when the next turn starts.
+    // Dropped first, so that the reservation is free when the next turn starts.
     place: Active<P>,
     /// When a core's turn began. Such a turn ends before the next `await`.
     began: Option<Instant>,
@@ -189,7 +192,7 @@ pub struct Turn<P: Clone + Eq + Hash> {
     permit: Permit,
 }
 
-/// A place that counts in [`Fair::active`] until it is dropped.
+/// A reservation that counts in [`Fair::active`] until it is dropped.
 #[derive(Debug)]
 struct Active<P: Clone + Eq + Hash>(Arc<Taken<P>>);
 
@@ -215,7 +218,7 @@ struct Taken<P: Clone + Eq + Hash> {
 }
 
 impl<P: Clone + Eq + Hash> Place<P> {
-    /// The units of all places of this one's party.
+    /// The units that this reservation's party holds in all.
     pub fn held_by_its_party(&self) -> u32 {
         let book = self.0.fair.book();
         book.parties
@@ -232,7 +235,7 @@ impl<P: Clone + Eq + Hash> Place<P> {
             .is_some_and(|busy| busy.held > FEW)
     }
 
-    /// The party that holds this place.
+    /// The party that holds this reservation.
     pub fn party(&self) -> &P {
         &self.0.party
     }
@@ -244,15 +247,18 @@ impl<P: Clone + Eq + Hash> Place<P> {
             Ok(head) => (head, false),
             Err(_) => (taken.line.head.lock().await, true),
         };
+
         // Most of a flood waits elsewhere, such as for the disk, so its own queue is often empty.
         let is_backlog = taken.fair.cores && (has_waited || self.held_by_its_party() > FEW);
         if is_backlog && let Some(end) = taken.pause() {
             tokio::time::sleep_until(end.into()).await;
         }
+
         let place = Active::new(taken);
         let (permit, start) = taken.fair.turns.take(*head).await;
         *head = start + taken.line.cost.load(Ordering::Relaxed).max(1);
         drop(head);
+
         if taken.fair.cores && !taken.is_alone() {
             // Let this thread's ready tasks, and new input, go first. So the next in line can take another core, and new
             // requests join their parties' queues. Otherwise each would find a turn free as soon as it has a thread,
@@ -260,6 +266,7 @@ impl<P: Clone + Eq + Hash> Place<P> {
             // another thread for nothing.
             tokio::task::yield_now().await;
         }
+
         Turn {
             permit,
             place,
@@ -276,8 +283,8 @@ impl<P: Clone + Eq + Hash> Taken<P> {
         book.lull.as_ref()?.end_for(&self.party, Instant::now())
     }
 
-    /// Whether this is the only place, and this thread's first turn since it woke. Requests that have not run yet hold
-    /// no place, and a connection's requests share one, so the places alone do not show a flood.
+    /// Whether this is the only reservation, and this thread's first turn since it woke. Requests that have not run yet
+    /// hold no reservation, and a connection's requests share one, so the reservations alone do not show a flood.
     fn is_alone(&self) -> bool {
         HAS_RESTED.replace(false) && self.fair.book().taken == self.size
     }
@@ -289,10 +296,12 @@ impl<P: Clone + Eq + Hash> Drop for Turn<P> {
         let Taken {
             fair, party, line, ..
         } = &*self.place.0;
+
         let now = Instant::now();
         let took = now - began;
         self.permit.cost = u32::try_from(took.as_micros()).unwrap_or(u32::MAX).into();
         line.cost.store(self.permit.cost, Ordering::Relaxed);
+
         let mut book = fair.book();
         if book.busy.as_ref() == Some(party) {
             return;
@@ -301,6 +310,7 @@ impl<P: Clone + Eq + Hash> Drop for Turn<P> {
             book.busy = Some(party.clone());
             return;
         }
+
         let lull = &mut book.lull;
         if lull.as_ref().is_none_or(|lull| lull.may_be_followed(now)) {
             let cores = u32::try_from(fair.limits.turns).unwrap_or(u32::MAX);

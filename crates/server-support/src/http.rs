@@ -48,11 +48,13 @@ where
     let most = limit + MOST_DISCARDED;
     let mut length = 0_usize;
     let mut kept = Vec::new();
+
     while let Some(frame) = body.frame().await {
         let cut = |_| Problem::new(ProblemType::Malformed, "the body was cut short");
         let Ok(data) = frame.map_err(cut)?.into_data() else {
             continue;
         };
+
         length = length.saturating_add(data.len());
         if length <= limit {
             kept.extend_from_slice(&data);
@@ -60,6 +62,7 @@ where
             break;
         }
     }
+
     if length > limit {
         let detail = format!("the body is longer than the {limit} bytes allowed here");
         return Err(Problem::new(ProblemType::TooLarge, detail));
@@ -138,6 +141,7 @@ pub fn reply(
     let mut reply = Response::new(Full::new(Bytes::from(body)));
     *reply.status_mut() =
         StatusCode::from_u16(status).expect("every status here is one of HTTP's own");
+
     let headers = reply.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -167,6 +171,7 @@ pub fn file_reply(
         let read = file.read_buf(&mut part).await.ok()?;
         (read > 0).then_some((part, file))
     });
+
     let mut reply = parts_reply(media_type, parts);
     reply.headers_mut().insert(CONTENT_LENGTH, length.into());
     reply

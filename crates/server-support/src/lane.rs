@@ -1,7 +1,8 @@
-//! The lane: a second connection from a local proxy to the authority, for short requests and their replies.
+//! The fast path: a second connection from a local proxy to the authority, for short requests and their replies. The
+//! protocol calls it the lane.
 //!
-//! HTTP/2 costs each request several tasks, and compresses headers that never repeat. On the lane a request costs one
-//! copy, and queued messages go out in one write. `docs/specification/sockets.md` has the layout.
+//! HTTP/2 costs each request several tasks, and compresses headers that never repeat. On the fast path a request costs
+//! one copy, and queued messages go out in one write. `docs/specification/sockets.md` has the layout.
 
 use std::io::{self, Write};
 use std::net::Shutdown;
@@ -27,7 +28,7 @@ const MOST_FIELDS: usize = 128;
 /// The size of a read buffer, in bytes. Each message keeps its buffer alive.
 const READ_BUFFER: usize = 16 * 1024;
 
-/// One end of a lane. It works only while a task reads `incoming` and runs `writer`.
+/// One end of the fast path. It works only while a task reads `incoming` and runs `writer`.
 pub struct End {
     pub incoming: Reader<pipe::Receiver>,
     pub outgoing: mpsc::Sender<Message>,
@@ -35,7 +36,7 @@ pub struct End {
 }
 
 impl End {
-    /// Exchanges greetings. Fails if the other side does not support the lane.
+    /// Exchanges greetings. Fails if the other side does not support the fast path.
     pub async fn open(mut stream: tokio::net::UnixStream) -> io::Result<Self> {
         let mut greeting = [0; GREETING.len()];
         stream.write_all(GREETING).await?;
@@ -43,6 +44,7 @@ impl End {
         if greeting != GREETING {
             return Err(io::ErrorKind::InvalidData.into());
         }
+
         // Tokio watches a socket for room to write, so each read by the peer would wake this process for nothing. It
         // watches a pipe's receiver only for data.
         let socket = stream.into_std()?;
@@ -93,11 +95,13 @@ impl Message {
             let length = bytes.try_get_u32().ok()? as usize;
             (length <= bytes.len()).then(|| bytes.split_to(length))
         };
+
         let (id, start, body) = (
             bytes.try_get_u64().ok()?,
             part(&mut bytes)?,
             part(&mut bytes)?,
         );
+
         let mut fields = HeaderMap::with_capacity(12);
         while !bytes.is_empty() && fields.len() < MOST_FIELDS {
             let name = HeaderName::from_lowercase(&part(&mut bytes)?).ok()?;
@@ -106,6 +110,7 @@ impl Message {
                 HeaderValue::from_maybe_shared(part(&mut bytes)?).ok()?,
             );
         }
+
         bytes.is_empty().then_some(Self {
             id,
             start,
@@ -115,7 +120,7 @@ impl Message {
     }
 }
 
-/// Whether a request may take the lane. A body this small names at most three identities, so the reply fits in one
+/// Whether a request may take the fast path. A body this small names at most three identities, so the reply fits in one
 /// message.
 pub fn is_short(fields: &HeaderMap, body: &[u8]) -> bool {
     body.len() <= 256 && fields.len() <= MOST_FIELDS
@@ -123,7 +128,7 @@ pub fn is_short(fields: &HeaderMap, body: &[u8]) -> bool {
 
 /// Writes the queued messages.
 pub struct Writer {
-    /// Never blocks.
+    /// A non-blocking socket.
     socket: UnixStream,
     queue: mpsc::Receiver<Message>,
 }
@@ -137,6 +142,7 @@ impl Writer {
             if is_busy() {
                 self.gather(&mut messages).await;
             }
+
             // Replies hold shares, so the buffer never grows and is wiped.
             let length = messages.iter().map(|message| 4 + message.length()).sum();
             let mut bytes = Zeroizing::new(Vec::with_capacity(length));
@@ -164,6 +170,7 @@ impl Writer {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
             written => written?,
         };
+
         if written < bytes.len() {
             // Only now is it worth watching for the socket to become writable.
             let mut watched = tokio::net::UnixStream::from_std(self.socket.try_clone()?)?;
@@ -194,7 +201,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// `None` ends the lane: the stream ended or broke, or a message is too long or malformed.
+    /// The next message. `None` ends the fast path: the stream ended or broke, or a message is too long or malformed.
     pub async fn next(&mut self) -> Option<Message> {
         let length = self.take(4).await?.get_u32() as usize;
         if length > LONGEST_MESSAGE {
@@ -212,6 +219,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
                 return None;
             }
         }
+
         Some(self.buffer.split_to(length).freeze())
     }
 }

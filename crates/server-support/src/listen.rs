@@ -45,6 +45,7 @@ impl Inherited {
             given.set_nonblocking(true)?;
             all.push(TcpListener::from_std(given)?);
         }
+
         if let Some(address) = address.filter(|_| all.is_empty()) {
             all.push(bind(address).await?);
         }
@@ -58,6 +59,7 @@ pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     if address.ip() != Ipv6Addr::UNSPECIFIED {
         return TcpListener::bind(address).await;
     }
+
     let socket = match TcpSocket::new_v6() {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => {
             return TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await;
@@ -71,7 +73,7 @@ pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// A socket unit may name several addresses for one purpose.
+/// The listeners for one purpose. A socket unit may name several addresses for it.
 pub struct Listeners(Vec<TcpListener>);
 
 impl Listeners {
@@ -87,6 +89,7 @@ impl Listeners {
         if self.0.len() > 1 {
             self.0.rotate_left(1);
         }
+
         loop {
             let next = std::future::poll_fn(|context| {
                 let mut polled = self.0.iter().map(|listener| listener.poll_accept(context));
@@ -94,6 +97,7 @@ impl Listeners {
                     .find(std::task::Poll::is_ready)
                     .unwrap_or(std::task::Poll::Pending)
             });
+
             match next.await {
                 // A dual-stack socket reports IPv4 peers as IPv6 addresses.
                 Ok((stream, peer)) => {

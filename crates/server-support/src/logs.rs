@@ -35,7 +35,7 @@ enum Job {
     LastWords(Box<dyn FnOnce() + Send>),
 }
 
-/// JSON when `DTA_LOG_FORMAT=json`, filtered by `DTA_LOG` (default `info`).
+/// Starts the log. It is JSON when `DTA_LOG_FORMAT=json`, and filtered by `DTA_LOG` (default `info`).
 pub(super) fn start() -> io::Result<()> {
     let json = std::env::var_os("DTA_LOG_FORMAT").is_some_and(|format| format == "json");
     let (queue, jobs) = mpsc::sync_channel(QUEUED_LINES);
@@ -43,9 +43,11 @@ pub(super) fn start() -> io::Result<()> {
         .name("log".to_owned())
         .spawn(move || write_lines(jobs, json))?;
     QUEUE.get_or_init(|| queue);
+
     let filter = EnvFilter::try_from_env("DTA_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
     // `cryptoki` logs an error for each vendor mechanism that it does not know.
     let filter = filter.add_directive("cryptoki=off".parse().expect("a directive of this form"));
+
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(|| Queue)
         .with_target(false)
@@ -55,6 +57,7 @@ pub(super) fn start() -> io::Result<()> {
     } else {
         lines.boxed()
     };
+
     // The default hook writes directly to standard error, and could block there.
     std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
     tracing_subscriber::registry()
@@ -65,11 +68,12 @@ pub(super) fn start() -> io::Result<()> {
         .map_err(io::Error::other)
 }
 
-/// Flushes the queue and then runs `last_words`, but does not wait long for a slow reader.
+/// Flushes the queue and then runs `after_flush`, but does not wait long for a slow reader.
 pub fn finish(last_words: impl FnOnce() + Send + 'static) {
     let Some(queue) = QUEUE.get() else {
         return last_words();
     };
+
     let (done, wait) = mpsc::channel::<()>();
     let job = Job::LastWords(Box::new(move || {
         last_words();
@@ -85,7 +89,7 @@ pub(super) fn lost() -> u64 {
     LOST.load(Ordering::Relaxed)
 }
 
-/// Each write is one whole line.
+/// Puts log lines into the queue. Each write is one whole line.
 struct Queue;
 
 impl Write for Queue {
@@ -111,6 +115,7 @@ fn write_lines(jobs: Receiver<Job>, json: bool) {
         if untold > 0 && out.write_all(loss(untold, json).as_bytes()).is_ok() {
             told += untold;
         }
+
         match job {
             Job::Line(line) => {
                 LOST.fetch_add(out.write_all(&line).is_err().into(), Ordering::Relaxed);
@@ -128,7 +133,7 @@ fn loss(count: u64, json: bool) -> String {
     }
 }
 
-/// When each warning was last logged.
+/// Suppresses repeated warnings, by recording when each was last logged.
 #[derive(Default)]
 struct NoRepeats(Mutex<HashMap<String, Instant>>);
 
@@ -138,14 +143,17 @@ impl<S: Subscriber> Layer<S> for NoRepeats {
         if level > Level::INFO {
             return true;
         }
+
         let mut text = String::new();
         event.record(&mut |_: &Field, value: &dyn fmt::Debug| {
             let _ = write!(text, "{value:?} ");
         });
+
         let mut said = lock(&self.0);
         if level == Level::INFO || said.len() >= REMEMBERED_WARNINGS {
             said.clear();
         }
+
         let is_news = said
             .get(&text)
             .is_none_or(|then| then.elapsed() >= REPEAT_AFTER);

@@ -34,7 +34,7 @@ use crate::{logs, process};
 /// The commit that the program is built from. The program sets it, so that a new commit does not rebuild the servers.
 /// `dta-authority` has none.
 pub static COMMIT: OnceLock<&str> = OnceLock::new();
-/// The version of `dta`. This crate's own is that of `dta-authority`.
+/// The version of `dta`. This crate itself has the version of `dta-authority`.
 pub static VERSION: OnceLock<&str> = OnceLock::new();
 
 /// A field of the reply to `/health`: the seconds since `/metrics` was last read, unless it never was.
@@ -134,6 +134,7 @@ async fn accept_loop(
             }
             continue;
         }
+
         open.retain(|connection| !connection.is_finished());
         if open.len() >= MAX_CONNECTIONS
             && let Some(oldest) = open.pop_front()
@@ -167,6 +168,7 @@ async fn answer<M: Monitored>(
             None,
         )
     };
+
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut refusal = refuse(405);
         refusal
@@ -174,6 +176,7 @@ async fn answer<M: Monitored>(
             .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return Ok(refusal);
     }
+
     Ok(match request.uri().path() {
         "/health" => {
             let mut reply = health_reply(&process.health().await);
@@ -221,6 +224,7 @@ impl Scrape {
             registry: Registry::new_custom(None, Some(role)).expect(WELL_FORMED),
             gauges: HashMap::new(),
         };
+
         let build = [
             (
                 "version",
@@ -234,6 +238,7 @@ impl Scrape {
             "Time since the start.",
             started.elapsed().as_secs_f64(),
         );
+
         this.gauge(
             "dta_issuing",
             "Whether shares are issued right now.",
@@ -247,6 +252,7 @@ impl Scrape {
                 1,
             );
         }
+
         let lost = counter(
             "dta_log_lines_lost_total",
             "Log lines that could not be written to standard error.",
@@ -326,6 +332,7 @@ impl Default for RequestMeters {
             "Time until the reply begins.",
         )
         .buckets(LATENCY_SECONDS.to_vec());
+
         Self {
             refused: counter(
                 "dta_refused_total",

@@ -12,6 +12,7 @@ pub fn refuse_root_in(directory: &Path) -> Result {
     let Some((uid, _)) = other_owner(directory) else {
         return Ok(());
     };
+
     let user = base::User::try_from(uid.to_string())
         .ok()
         .and_then(|user| user.account());
@@ -19,6 +20,7 @@ pub fn refuse_root_in(directory: &Path) -> Result {
         Some((name, _)) => (name.clone(), format!("runuser -u {name} --")),
         None => (uid.to_string(), format!("setpriv --reuid {uid}")),
     };
+
     let what = format!(
         "{} belongs to user {name}, who would be unable to open files that root writes there",
         directory.display()
@@ -61,6 +63,7 @@ impl Drop for GiveBack {
                 .args(["-RP", "--from=0", &owner, "--"])
                 .arg(path)
                 .status();
+
             if !done.is_ok_and(|status| status.success()) {
                 let path = path.display();
                 let _ = writeln!(

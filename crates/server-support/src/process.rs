@@ -20,6 +20,7 @@ use tokio::sync::{oneshot, watch};
 pub fn begin(on_hangup: impl Fn() + Send + 'static) -> Result {
     let failed = |error| Error::new(Exit::Failed, error);
     crate::logs::start().map_err(failed)?;
+
     let mut signals = Signals::new([SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGXFSZ]).map_err(failed)?;
     std::thread::spawn(move || {
         for signal in &mut signals {
@@ -32,6 +33,7 @@ pub fn begin(on_hangup: impl Fn() + Send + 'static) -> Result {
             }
         }
     });
+
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(
         Resource::Nofile,
@@ -42,6 +44,7 @@ pub fn begin(on_hangup: impl Fn() + Send + 'static) -> Result {
     ) {
         tracing::warn!(%error, "cannot raise the open file limit");
     }
+
     Ok(())
 }
 
@@ -168,6 +171,7 @@ fn notify_to(address: &std::ffi::OsStr, state: &str) -> io::Result<()> {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         path => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(path))?,
     };
+
     let socket = UnixDatagram::unbound()?;
     socket.set_write_timeout(Some(Duration::from_secs(5)))?;
     socket.send_to_addr(state.as_bytes(), &target)?;
@@ -208,6 +212,7 @@ impl Shutdown {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let gone = parent_is_gone();
+
         let (sender, receiver) = watch::channel(Phase::Running);
         tokio::spawn(async move {
             tokio::select! {
@@ -219,6 +224,7 @@ impl Shutdown {
             // Held so that late receivers still see the phase.
             std::future::pending::<()>().await;
         });
+
         Ok(Self(receiver))
     }
 

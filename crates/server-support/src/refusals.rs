@@ -66,6 +66,7 @@ impl RefusalCounter {
             .or_default()
             .entry(kind.name().to_owned())
             .or_default() += 1;
+
         while minutes.len() > KEPT_MINUTES {
             minutes.pop_first();
         }

@@ -89,6 +89,7 @@ impl<T: Reloadable> ConfigFile<T> {
                     .remedy_is("restart the server, which puts the whole file in force")
             })?;
         }
+
         Ok(Reread {
             config,
             waiting,

@@ -85,10 +85,12 @@ impl Call {
         } else {
             method
         };
+
         let there = Self::ALL.into_iter().filter(|call| call.path() == path);
         if let Some(call) = there.clone().find(|call| call.method() == *method) {
             return Ok(call);
         }
+
         let allow: Vec<_> = there
             .map(|call| {
                 if call.method() == Method::GET {
@@ -104,6 +106,7 @@ impl Call {
                 "there is nothing at this path",
             ));
         }
+
         let detail = format!("{path} accepts only {}", allow.join(", "));
         Err(Problem::new(ProblemType::MethodNotAllowed, detail)
             .with("allow", allow.join(", ").into()))

@@ -1,4 +1,4 @@
-//! Throttles log messages that strangers can trigger at will, and reports how often each occurred.
+//! Throttles log messages that unauthenticated callers can trigger at will, and reports how often each occurred.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -28,10 +28,12 @@ impl Seldom {
         // The state stays consistent, so a poisoned lock is safe to use.
         let mut state = lock(&self.0);
         state.untold += 1;
+
         let quiet = |said| now.saturating_duration_since(said) < PAUSE;
         if state.said.is_some_and(quiet) {
             return None;
         }
+
         state.said = Some(now);
         Some(std::mem::take(&mut state.untold))
     }

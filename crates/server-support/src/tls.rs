@@ -90,6 +90,7 @@ impl From<TlsError> for Error {
                 format!("set `{key}` to a PEM file with the CA's certificate")
             }
         };
+
         Self::new(Exit::Failed, error).remedy_is(remedy)
     }
 }
@@ -129,6 +130,7 @@ impl Identity {
         let key = private_key.key;
         let signer = aws_lc_rs::sign::any_supported_type(&secret).map_err(unusable(key))?;
         let found = signer.public_key().and_then(|it| Chain::of_key(&all, &it));
+
         Ok(Self {
             chain: found.ok_or_else(|| TlsError::OtherKey {
                 key,
@@ -158,7 +160,7 @@ pub enum Oldest {
     Tls13,
 }
 
-/// A server that anybody may connect to (ALPN `h2`, `http/1.1`).
+/// The TLS configurations of a server that anybody may connect to (ALPN `h2`, `http/1.1`).
 #[derive(Debug)]
 pub struct PublicServer {
     hybrid: Arc<ServerConfig>,
@@ -206,6 +208,7 @@ fn public_config(
             identity.private_key.clone_key(),
         )
         .map_err(unusable)?;
+
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(tls))
 }
@@ -220,6 +223,7 @@ pub fn link_server(identity: Identity, ca: Pem<'_>) -> Result<Arc<ServerConfig>,
         path: ca.path.to_owned(),
         source: error.into(),
     })?;
+
     let mut tls = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unusable)?
@@ -229,6 +233,7 @@ pub fn link_server(identity: Identity, ca: Pem<'_>) -> Result<Arc<ServerConfig>,
             identity.private_key.clone_key(),
         )
         .map_err(unusable)?;
+
     tls.alpn_protocols = vec![LINK_PROTOCOL.to_vec()];
     // A resumed session would outlive the certificate that it was opened with.
     tls.send_tls13_tickets = 0;
@@ -244,6 +249,7 @@ pub fn link_client(identity: Identity, ca: Pem<'_>) -> Result<Arc<ClientConfig>,
         path: ca.path.to_owned(),
         source: error.into(),
     })?;
+
     let mut tls = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unusable)?
@@ -253,6 +259,7 @@ pub fn link_client(identity: Identity, ca: Pem<'_>) -> Result<Arc<ClientConfig>,
             identity.private_key.clone_key(),
         )
         .map_err(unusable)?;
+
     tls.alpn_protocols = vec![LINK_PROTOCOL.to_vec()];
     tls.resumption = rustls::client::Resumption::disabled();
     Ok(Arc::new(tls))

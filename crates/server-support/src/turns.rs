@@ -15,11 +15,11 @@ pub(super) struct Turns(Mutex<Queue>);
 
 #[derive(Debug)]
 struct Queue {
-    /// Zero whenever anybody waits.
+    /// The number of free turns, which is zero whenever anybody waits.
     free: usize,
     clock: u64,
     arrivals: u64,
-    /// By virtual start, and then by arrival.
+    /// The waiters, by virtual start and then by arrival.
     waiting: BTreeMap<(u64, u64), oneshot::Sender<()>>,
 }
 
@@ -51,6 +51,7 @@ impl Turns {
             key,
             cost: 1,
         };
+
         if let Some(granted) = granted {
             // Only `Permit::drop` removes the sender, and it grants the turn by dropping it.
             let _ = granted.await;
@@ -67,6 +68,7 @@ impl Turns {
             queue.clock = key.0;
             return (key, None);
         }
+
         let (grant, granted) = oneshot::channel();
         queue.waiting.insert(key, grant);
         (key, Some(granted))
@@ -84,6 +86,7 @@ impl Drop for Permit {
         if queue.waiting.remove(&self.key).is_some() {
             return;
         }
+
         queue.clock += self.cost.div_ceil(queue.waiting.len() as u64 + 1);
         match queue.waiting.pop_first() {
             Some(((start, _), _grant)) => queue.clock = start.max(queue.clock),

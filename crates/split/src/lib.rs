@@ -6,8 +6,8 @@
 //! |---|---|---|
 //! | nothing | an [`Opening`] | its operator has joined |
 //! | all openings | a [`Dealing`], if it is a dealer | M of its holders have signed |
-//! | all openings and dealings | [`Ready`] | it has stored its part |
-//! | all readies | [`Kept`] | a backup has the part |
+//! | all openings and dealings | [`Ready`] | it has stored its threshold share |
+//! | all readies | [`Kept`] | a backup has the threshold share |
 //! | all kepts | which keys it has wiped | |
 //!
 //! A tool that has lost the messages gets the order and the readies back with a [`Recall`].

@@ -1,7 +1,7 @@
 //! A member's side of a split.
 //!
-//! Until its part is stored, a member keeps everything in [`Pending`], which is memory only. The last two rounds need
-//! nothing but the stored [`Part`], so they survive a restart and ignore the order's `expires`.
+//! Until its threshold share is stored, a member keeps everything in [`Pending`], which is memory only. The last two
+//! rounds need nothing but the stored [`Part`], so they survive a restart and ignore the order's `expires`.
 
 use base::hpke::{self, PrivateKey};
 use base::{Hash, Hex};
@@ -55,14 +55,14 @@ pub enum Step {
     Dealt(Hash),
     /// Store this as the customer's next master key, log it, and ask again.
     Store(Part, MasterSecret),
-    /// In one transaction, mark the part as finished and wipe the other keys. Log it, and ask again.
+    /// In one transaction, mark the threshold share as finished and wipe the other keys. Log it, and ask again.
     Finish {
         part: KeyVersion,
         wipe: Vec<KeyVersion>,
     },
 }
 
-/// One customer's split that has not given this member a part yet. Dropping it wipes the member's HPKE key.
+/// One customer's split that has not given this member a threshold share yet. Dropping it wipes the member's HPKE key.
 #[derive(Default)]
 pub struct Pending {
     /// The order that the customer sent last. It has no effect until an operator joins it.
@@ -118,21 +118,24 @@ impl Pending {
                 "the customer's newest order has other words",
             ));
         };
+
         this.check_new(order)?;
         Ok((order.clone(), order.name_members(parties)?))
     }
 
-    /// Joins an examined order, and leaves any other. Joining the same order again keeps this member's opening, which
-    /// is its HPKE public key.
+    /// Joins an order that has passed [`Self::examine`], and leaves any other. Joining the same order again keeps this
+    /// member's opening, which is its HPKE public key.
     pub fn join(&mut self, order: Order, names: Vec<String>) -> Result<(), Refusal> {
         self.offered.take_if(|offered| *offered == order);
         if let Some(joined) = self.joined.as_mut().filter(|joined| joined.order == order) {
             joined.names = names;
             return Ok(());
         }
+
         let mut random = Zeroizing::new([0; 32]);
         getrandom::fill(random.as_mut()).map_err(no_randomness)?;
         let key = PrivateKey::derive(&random);
+
         self.joined = Some(Joined {
             order,
             names,
@@ -142,7 +145,7 @@ impl Pending {
         Ok(())
     }
 
-    /// Leaves the joined split, which can then never get this member's part.
+    /// Leaves the joined split, from which this member can then never get a threshold share.
     pub fn leave(&mut self) {
         self.joined = None;
     }
@@ -153,6 +156,7 @@ impl Pending {
         let round = request
             .round()
             .ok_or_else(|| Refusal::new("complete", Request::ROUNDS))?;
+
         if let Some((held, part)) = this.parts().find(|(_, part)| part.split == split) {
             self.joined.take_if(|joined| joined.order == *order);
             return this.answer_with_part(round, request, held, part);
@@ -160,6 +164,7 @@ impl Pending {
         if matches!(round, Round::Keep | Round::Finish) {
             return Err(this.refuse("part", "it serves no part of this split"));
         }
+
         this.check_new(order)?;
         let Some(joined) = self.joined.as_mut().filter(|joined| joined.order == *order) else {
             if round != Round::Open {
@@ -169,6 +174,7 @@ impl Pending {
             self.offered = Some(order.clone());
             return Ok(Step::Say(Says::Waiting(Awaited::Operator)));
         };
+
         match round {
             Round::Deal => joined.deal(this, request),
             Round::Store => joined.receive(this, request),
@@ -191,6 +197,7 @@ impl Joined {
             .openings
             .iter()
             .find(|opening| opening.authority == this.authority);
+
         match own.is_some_and(|own| own.says == self.opening()) {
             true => Ok(hash),
             false => Err(this.refuse(
@@ -205,6 +212,7 @@ impl Joined {
         let dealer = order.dealer(this.authority);
         let dealer = dealer.ok_or_else(|| this.refuse("dealers", "it is not a dealer"))?;
         let openings = self.check_openings(this, request)?;
+
         if let Some(dealing) = &self.dealing {
             return match dealing.openings == openings {
                 true => Ok(Step::Say(Says::Dealing(dealing.clone()))),
@@ -214,9 +222,11 @@ impl Joined {
         if this.consent != Some(split) {
             return Ok(Step::Say(Says::Waiting(Awaited::Holders)));
         }
+
         let secret = this.key_to_deal(order, dealer)?.secret;
         let dealt = secret.deal(&order.weight(dealer), order.threshold, order.parties());
         let dealt = dealt.map_err(no_randomness)?;
+
         let mut values = Vec::new();
         for (member, opening) in order.members.iter().zip(&request.openings) {
             let value = dealt.values[usize::from(member.number) - 1].to_be_bytes();
@@ -229,12 +239,14 @@ impl Joined {
                         "anybody could open what is sealed to its key",
                     )
                 })?;
+
             let ciphertext = sealed.ciphertext.try_into().expect("32 bytes and a tag");
             values.push(SealedValue {
                 enc: Hex(sealed.enc),
                 ciphertext: Hex(ciphertext),
             });
         }
+
         let commitments = dealt
             .commitments
             .iter()
@@ -247,13 +259,14 @@ impl Joined {
         Ok(Step::Dealt(openings))
     }
 
-    /// Opens and checks the values that were dealt to this member, and adds them up to its part. A refusal never shows
-    /// a value or the key that opens it, because that value may be the one point of the polynomial that a dishonest
-    /// party lacks.
+    /// Decrypts and checks the values that were dealt to this member, and adds them up to its threshold share. A
+    /// refusal never shows a value or the key that decrypts it, because that value may be the one point of the
+    /// polynomial that a dishonest party lacks.
     fn receive(&self, this: &ThisMember<'_>, request: &Request) -> Result<Step, Refusal> {
         let (order, split) = (&self.order, self.order.hash());
         let openings = self.check_openings(this, request)?;
         let dealt = order.dealt(openings, &request.dealings)?;
+
         let own = request
             .dealings
             .iter()
@@ -261,23 +274,27 @@ impl Joined {
         if own.map(|own| &own.says) != self.dealing.as_ref() {
             return Err(this.refuse("own-dealing", "the dealing under its name is not its own"));
         }
+
         let place = order
             .members
             .iter()
             .position(|member| member.authority == this.authority);
         let place = place.expect("a joined order has this member");
         let number = order.members[place].number;
+
         let mut values = Vec::new();
         for (dealing, polynomial) in request.dealings.iter().zip(&dealt.polynomials) {
             let SealedValue { enc, ciphertext } = &dealing.says.values[place];
             let info = value_info(split, openings, dealing.authority, this.authority);
             let value = self.key.open(&enc.0, &info, &ciphertext.0, &[]);
+
             let value =
                 value.and_then(|bytes| MasterSecret::from_be_bytes(bytes.first_chunk()?).ok());
             let value = value.filter(|value| Some(value.commitment()) == polynomial.at(number));
             let reason = "the value that it dealt to this member does not fit its commitments";
             values.push(value.ok_or_else(|| Refusal::of("value", dealing.authority, reason))?);
         }
+
         let secret = MasterSecret::part_from(values).expect("its commitment is not infinity");
         let dealer = order.dealer(this.authority);
         let part = Part {
@@ -298,8 +315,8 @@ impl Joined {
 }
 
 impl ThisMember<'_> {
-    /// The part with this version, this member's [`Ready`] message for it, and the keys that finishing its split would
-    /// wipe.
+    /// The threshold share with this version, this member's [`Ready`] message for it, and the keys that finishing its
+    /// split would wipe.
     pub fn recall(&self, key: KeyVersion) -> Result<(Part, Ready, Vec<KeyVersion>), Refusal> {
         let found = self.parts().find(|(held, _)| held.version == key);
         let (held, part) =
@@ -313,6 +330,7 @@ impl ThisMember<'_> {
             .secret
             .prove_knowledge(&context)
             .map_err(no_randomness)?;
+
         Ok(Ready {
             transcript: part.transcript,
             key: held.version,
@@ -337,9 +355,10 @@ impl ThisMember<'_> {
             .filter_map(|held| Some((held, held.part.as_ref()?)))
     }
 
-    /// The checks of an order that has not given this member a part yet.
+    /// Checks an order that has not given this member a threshold share yet.
     fn check_new(&self, order: &Order) -> Result<(), Refusal> {
         order.check()?;
+
         let own = order.member(self.authority);
         let own = own.ok_or_else(|| self.refuse("own-entry", "it is not a member"))?;
         let has_signer = own
@@ -357,6 +376,7 @@ impl ThisMember<'_> {
         {
             return Err(self.refuse("own-entry", "the order does not have its current node keys"));
         }
+
         if order.created > self.now + CLOCKS_DIFFER {
             return Err(self.refuse("time", "by its clock, the order was made in the future"));
         }
@@ -366,6 +386,7 @@ impl ThisMember<'_> {
         if self.parts().any(|(_, part)| part.created >= order.created) {
             return Err(self.refuse("time", "it has a part from an order that is no older"));
         }
+
         if !self.suites.contains(&order.suite) {
             return Err(self.refuse(
                 "suite",
@@ -378,6 +399,7 @@ impl ThisMember<'_> {
         {
             return Err(self.refuse("suite", "its part of this key has another suite"));
         }
+
         match order.dealer(self.authority) {
             Some(dealer) => self.key_to_deal(order, dealer).map(drop),
             None => Ok(()),
@@ -391,6 +413,7 @@ impl ThisMember<'_> {
                 == (dealer.key, dealer.commitment, order.suite)
                 && role == dealer.number.map(|number| (number, order.commitment))
         };
+
         let reason = || format!("it serves no key {} as the order describes it", dealer.key);
         self.keys
             .iter()

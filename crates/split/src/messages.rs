@@ -38,7 +38,7 @@ pub struct Opening {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Dealing {
-    /// The hash of the openings that the values are sealed to.
+    /// The hash of the openings that the values are encrypted to.
     pub openings: Hash,
     /// The commitments to the polynomial's coefficients, lowest first.
     pub commitments: Vec<CommitmentHex>,
@@ -46,7 +46,7 @@ pub struct Dealing {
     pub values: Vec<SealedValue>,
 }
 
-/// A scalar, sealed by HPKE.
+/// A scalar, encrypted with HPKE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SealedValue {
@@ -54,30 +54,30 @@ pub struct SealedValue {
     pub ciphertext: Hex<48>,
 }
 
-/// A member has stored its part, and serves it.
+/// A member has stored its threshold share, and serves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ready {
     /// The hash of the order, the openings and the dealings.
     pub transcript: Hash,
-    /// The part's version at this member.
+    /// The threshold share's version at this member.
     pub key: KeyVersion,
-    /// The commitment to the part.
+    /// The commitment to the threshold share.
     pub commitment: CommitmentHex,
-    /// Proves that the member knows the part.
+    /// Proves that the member knows the threshold share.
     pub proof: Hex<64>,
 }
 
-/// A member still serves its part, and has a backup of it.
+/// A member still serves its threshold share, and has a backup of it. The protocol calls this message `kept`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Kept {
     pub transcript: Hash,
-    /// When this was so, in Unix seconds.
+    /// When the member made this statement, in Unix seconds.
     pub at: u64,
 }
 
-/// A message under its sender's node key.
+/// A message signed with its sender's node key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Signed<T> {
@@ -163,11 +163,13 @@ impl Request {
             field: "body".to_owned(),
             reason,
         };
+
         // Refuses a member that occurs twice.
         wire::api::Fields::parse(body)?;
         let given: Value =
             serde_json::from_slice(body).map_err(|error| refuse(error.to_string()))?;
         let request = Self::deserialize(&given).map_err(|error| refuse(error.to_string()))?;
+
         if request.round().is_none() {
             return Err(refuse(format!("expected {}", Self::ROUNDS)));
         }
@@ -215,10 +217,10 @@ fn has_same_shape(given: &Value, written: &Value) -> bool {
     }
 }
 
-/// The body of a request that is no round: it asks a member about a part that it serves. It changes nothing.
+/// The body of a request that is no round: it asks a member about a threshold share that it serves. It changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recall {
-    /// The part's version at this member.
+    /// The threshold share's version at this member.
     pub recall: KeyVersion,
 }
 
@@ -237,10 +239,10 @@ impl Recall {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recalled {
     pub ready: Signed<Ready>,
-    /// Absent if an earlier release made the part, and the recent log does not have its order.
+    /// Absent if an earlier release created the threshold share, and the recent log does not have its order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<Order>,
-    /// What the finish would wipe there.
+    /// The keys that finishing the split would wipe at this member.
     pub wipes: Vec<OldKey>,
 }
 

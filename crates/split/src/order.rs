@@ -16,7 +16,7 @@ const MOST_NODE_KEYS: usize = 16;
 /// The most characters in a customer's or a member's name.
 const LONGEST_NAME: usize = 64;
 
-/// A split as the customer wants it. Operators and holders compare its [hash](Order::hash) in words.
+/// A split as the customer wants it. Operators and holders compare the fingerprint of its [hash](Order::hash).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Order {
@@ -24,7 +24,7 @@ pub struct Order {
     pub id: Hex<16>,
     /// Unix seconds.
     pub created: u64,
-    /// No part is made from this time on.
+    /// No threshold share is created from this time on.
     pub expires: u64,
     pub suite: Suite,
     /// How many parties will be needed.
@@ -45,7 +45,7 @@ pub struct Member {
     pub customer: String,
     /// The keys that may sign its messages.
     pub node_keys: Vec<NodeKey>,
-    /// The number of the member's party. All machines of a party have one number, and get the same part.
+    /// The number of the member's party. All machines of a party have one number, and get the same threshold share.
     pub number: u8,
 }
 
@@ -57,7 +57,7 @@ pub struct Dealer {
     pub key: KeyVersion,
     /// The commitment to that key.
     pub commitment: CommitmentHex,
-    /// If that key is a part, its number in the old group.
+    /// If that key is a threshold share, its number in the old group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u8>,
 }
@@ -129,6 +129,7 @@ impl Order {
                 "an order lasts from 1 second to 7 days",
             ));
         }
+
         let numbers: Vec<_> = self.members.iter().map(|member| member.number).collect();
         check_numbers(self.threshold, &numbers).map_err(|error| Refusal::new("numbers", error))?;
         self.check_members()?;
@@ -144,6 +145,7 @@ impl Order {
                     .iter()
                     .any(|key| member.node_keys.contains(key))
             };
+
             let reason = if !(1..=MOST_NODE_KEYS).contains(&member.node_keys.len()) {
                 format!("it must have 1 to {MOST_NODE_KEYS} node keys")
             } else if !is_name(&member.customer) {
@@ -158,8 +160,10 @@ impl Order {
             } else {
                 continue;
             };
+
             return Err(Refusal::of("members", member.authority, reason));
         }
+
         Ok(())
     }
 
@@ -186,6 +190,7 @@ impl Order {
             };
             return Err(Refusal::of("dealers", dealer.authority, reason));
         }
+
         let terms = self.dealers.iter().map(|dealer| self.contribution(dealer));
         match Commitment::combine(&terms.collect::<Result<Vec<_>, _>>()?) {
             Ok(sum) if sum.to_compressed() == *self.commitment.as_bytes() => Ok(()),
@@ -220,7 +225,7 @@ impl Order {
     /// Checks the order against what the other operators told this one: each party must be exactly the members of one
     /// number. Returns the members' names, in the order's order.
     ///
-    /// Every node key of the order must be vouched for, because later rounds know only the order.
+    /// Every node key of the order must be attested, because later rounds know only the order.
     pub fn name_members(&self, parties: &[Vec<Vouched>]) -> Result<Vec<String>, Refusal> {
         let mut named: Vec<(AuthorityIdHex, &str)> = Vec::new();
         for party in parties {
@@ -243,6 +248,7 @@ impl Order {
                         "the order has a node key that the file of {name:?} lacks"
                     ));
                 }
+
                 let machines = self
                     .members
                     .iter()
@@ -254,9 +260,11 @@ impl Order {
                         "the order puts {name:?} into a party with other machines than you do"
                     ));
                 }
+
                 named.push((*authority, name));
             }
         }
+
         let name_of = |member: &Member| match named.iter().find(|(id, _)| *id == member.authority) {
             Some((_, name)) => Ok((*name).to_owned()),
             None => Err(Refusal::of(
@@ -265,6 +273,7 @@ impl Order {
                 "it is a member, but no party has it",
             )),
         };
+
         let names = self
             .members
             .iter()
@@ -283,6 +292,7 @@ pub fn check_names(order: &Order, names: &[String]) -> Result<(), Refusal> {
             "there is not one name for each member",
         ));
     }
+
     for (at, (name, member)) in names.iter().zip(&order.members).enumerate() {
         if !is_name(name) || names[..at].contains(name) {
             let reason = format!(
@@ -291,6 +301,7 @@ pub fn check_names(order: &Order, names: &[String]) -> Result<(), Refusal> {
             return Err(Refusal::of("parties", member.authority, reason));
         }
     }
+
     Ok(())
 }
 

@@ -1,10 +1,10 @@
-//! What a member stores beside its part, and which keys a finished split makes needless.
+//! What a member stores beside its threshold share, and which keys a finished split supersedes.
 
 use base::Hash;
 use serde::{Deserialize, Serialize};
 use wire::api::{CommitmentHex, KeyVersion};
 
-/// Marks a master key as one party's part of a group's key.
+/// Marks a master key as one party's threshold share of a group's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Part {
@@ -18,26 +18,27 @@ pub struct Part {
     pub threshold: u8,
     /// The commitment to the group's key.
     pub commitment: CommitmentHex,
-    /// The first generation of the registry that has this part. An earlier backup lacks it.
+    /// The first generation of the registry that has this share. An earlier backup lacks it.
     pub generation: u64,
     /// The ordinary key that this member dealt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<KeyVersion>,
-    /// When the keys before it were wiped here, in Unix seconds.
+    /// When the superseded keys were wiped at this member, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<u64>,
 }
 
 impl Part {
-    /// The keys that finishing this part's split wipes, out of the customer's `served` ones: the older parts of the
+    /// The keys that finishing this share's split wipes, out of the customer's `served` ones: the older shares of the
     /// same group, and the ordinary keys that any of them or this one replaces.
     ///
-    /// A newer part stays. Its split may be finishing at the other members, and wiping this one there.
+    /// A newer share stays. Its split may be finishing at the other members, and wiping this one there.
     pub fn supersedes(&self, served: &[(KeyVersion, Option<Part>)]) -> Vec<KeyVersion> {
         let is_older = |other: &Part| {
             other.commitment == self.commitment
                 && (other.created, other.split) < (self.created, self.split)
         };
+
         let older = served
             .iter()
             .filter_map(|(_, part)| part.as_ref().filter(|part| is_older(part)));
@@ -45,6 +46,7 @@ impl Part {
             .chain([self])
             .filter_map(|part| part.replaces)
             .collect();
+
         let goes = |(key, part): &&(KeyVersion, Option<Part>)| match part {
             Some(part) => is_older(part),
             None => replaced.contains(key),

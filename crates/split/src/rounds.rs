@@ -8,7 +8,7 @@ use wire::api::{AuthorityIdHex, CommitmentHex};
 
 use crate::{Dealing, Kept, Message, Opening, Order, Ready, Refusal, Signed};
 
-/// How long a [`Kept`] counts. After that, its sender may have dropped a part whose split seemed abandoned.
+/// How long a [`Kept`] counts. After that, its sender may have dropped a threshold share whose split seemed abandoned.
 const KEPT_SECONDS: u64 = 3_600;
 /// How far another machine's clock may be ahead.
 pub(crate) const CLOCKS_DIFFER: u64 = 60;
@@ -30,7 +30,7 @@ impl Order {
         ))
     }
 
-    /// Checks all of the dealings but their sealed values. Returns the transcript.
+    /// Checks all of the dealings but their encrypted values. Returns the transcript.
     pub fn check_dealings(
         &self,
         openings: &[Signed<Opening>],
@@ -47,6 +47,7 @@ impl Order {
         dealings: &[Signed<Dealing>],
     ) -> Result<Dealt, Refusal> {
         let dealings = self.said(self.dealers.iter().map(|dealer| dealer.authority), dealings)?;
+
         let mut published = Vec::new();
         for (dealer, dealing) in self.dealers.iter().zip(&dealings) {
             let refuse = |check, reason: &str| Refusal::of(check, dealer.authority, reason);
@@ -59,6 +60,7 @@ impl Order {
                     "it has not one commitment for each party needed",
                 ));
             }
+
             let commitments = dealing
                 .commitments
                 .iter()
@@ -71,11 +73,13 @@ impl Order {
                     "it has dealt another secret than its key",
                 ));
             }
+
             if dealing.values.len() != self.members.len() {
                 return Err(refuse("value", "it has not dealt one value to each member"));
             }
             published.push(commitments);
         }
+
         let polynomials = || {
             published
                 .iter()
@@ -87,11 +91,13 @@ impl Order {
                 "the highest commitments cancel, so fewer parties would be enough",
             )
         })?;
+
         let parts = self.members.iter().map(|member| {
             let zero = || Refusal::of("group", member.authority, "its part would be zero");
             sum.at(member.number).ok_or_else(zero)
         });
         self.check_parts(&parts.collect::<Result<Vec<_>, _>>()?)?;
+
         let content = json!({ "split": self.hash(), "openings": openings, "dealings": dealings });
         Ok(Dealt {
             transcript: hash_of("dta split transcript v1", &content),
@@ -99,7 +105,8 @@ impl Order {
         })
     }
 
-    /// Checks that every member has a part from the same dealings, knows it, and that the parts form the group.
+    /// Checks that every member has a threshold share from the same dealings, knows it, and that the shares form the
+    /// group.
     ///
     /// Without the proofs, a false dealer who knows only the group's commitment would pass at t - 1 numbers.
     pub fn check_readies(
@@ -112,6 +119,7 @@ impl Order {
             same_transcript(member, ready.transcript, transcript)?;
             let part =
                 point(&ready.commitment).map_err(|error| Refusal::of("group", member, error))?;
+
             KnowledgeProof::from_bytes(&ready.proof.0)
                 .and_then(|proof| {
                     proof.verify(&part, &proof_context(self.hash(), transcript, member))
@@ -125,10 +133,11 @@ impl Order {
                 })?;
             parts.push(part);
         }
+
         self.check_parts(&parts)
     }
 
-    /// Checks that every member said within the last hour that it keeps its part from the same dealings.
+    /// Checks that every member said within the last hour that it keeps its threshold share from the same dealings.
     pub fn check_kepts(
         &self,
         transcript: Hash,
@@ -145,6 +154,7 @@ impl Order {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -185,6 +195,7 @@ impl Order {
                     format!("its {name} is for another split"),
                 ));
             }
+
             let bytes = message.signed_bytes();
             let mut keys = self
                 .member(sender)
@@ -196,6 +207,7 @@ impl Order {
             }
             said.push(&message.says);
         }
+
         match messages.next() {
             None => Ok(said),
             Some(more) => Err(Refusal::of(
@@ -222,12 +234,12 @@ fn point(commitment: &CommitmentHex) -> Result<Commitment, String> {
     Commitment::from_compressed(commitment.as_bytes()).map_err(|error| error.to_string())
 }
 
-/// Signatures are left out: ECDSA makes another each time.
+/// Hashes the messages' contents. Their signatures are left out, because ECDSA gives a different one each time.
 fn hash_of(purpose: &str, content: &serde_json::Value) -> Hash {
     sha256(&[purpose.as_bytes(), b"\n", &json::canonical(content)].concat())
 }
 
-/// What a member's proof that it knows its part is bound to.
+/// The context that binds a member's proof of knowledge of its threshold share.
 pub(crate) fn proof_context(split: Hash, transcript: Hash, member: AuthorityIdHex) -> Vec<u8> {
     [
         b"dta part proof v1".as_slice(),
@@ -238,7 +250,7 @@ pub(crate) fn proof_context(split: Hash, transcript: Hash, member: AuthorityIdHe
     .concat()
 }
 
-/// The `info` of HPKE for the value that a dealer seals to a member.
+/// The `info` of HPKE for the value that a dealer encrypts to a member.
 pub(crate) fn value_info(
     split: Hash,
     openings: Hash,

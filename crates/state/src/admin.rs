@@ -63,6 +63,7 @@ impl StateDir {
         let Some(mut chain) = AdminChain::begin(self.chain()) else {
             return Ok(None);
         };
+
         let failed = |e| StateError::database("reading the admin records", e);
         let mut statement = self
             .db
@@ -71,6 +72,7 @@ impl StateDir {
         let texts = statement
             .query_map([], |row| row.get::<_, String>(0))
             .map_err(failed)?;
+
         for text in texts {
             let text = text.map_err(failed)?;
             let record = SignedAdminRecord::from_json(text.as_bytes());
@@ -91,8 +93,10 @@ impl StateDir {
                 detail: "there is no admin set".to_owned(),
             });
         };
+
         let before = kept.records().len();
         kept.extend(chain.records().iter().cloned())?;
+
         let failed = |e| StateError::database("writing the admin records", e);
         let transaction = self
             .db
@@ -109,6 +113,7 @@ impl StateDir {
             .db
             .prepare("SELECT hsm, number FROM admin_hsm")
             .map_err(failed)?;
+
         let rows = statement
             .query_map([], |row| Ok((row.get(0)?, row.get(1)?)))
             .map_err(failed)?;

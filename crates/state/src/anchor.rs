@@ -56,6 +56,7 @@ impl AnchorObject {
                 disk: chain.authority_id(),
             });
         }
+
         let manifests = chain.manifests();
         let known = manifests
             .iter()
@@ -112,9 +113,12 @@ pub fn compare_anchor_overlooking(
         Err(HsmError::KeyMissing { .. }) => {}
         bytes => return Ok(AnchorObject::decode(&bytes?).and_then(|anchor| anchor.compare(chain))),
     }
+
+    // The token has no anchor object, so the seal keys' labels decide.
     if client.seal_key_exists(key.key_label.as_str())? {
         return Ok(Ok(AnchorCheck::TokenBehind));
     }
+
     let disk = chain.current().unlock.epoch();
     let epoch_of = |label: &KeyLabel| {
         label
@@ -125,6 +129,7 @@ pub fn compare_anchor_overlooking(
             .ok()
             .map(Epoch::new)
     };
+
     Ok(
         match client
             .list_keys(SEAL_KEY_PREFIX)?

@@ -131,6 +131,7 @@ impl StateDir {
                     status,
                 });
             }
+
             customer.status = status;
             puts.customer(&customer);
             Ok(())
@@ -192,6 +193,7 @@ impl StateDir {
             if revoked.revoked_at.is_some() {
                 return Err(ChangeError::AlreadyRevoked { keyid: keyid() });
             }
+
             revoked.revoked_at = Some(now);
             puts.put(Table::SigningKey, revoked.keyid.to_string(), &revoked);
             Ok(revoked)
@@ -204,12 +206,14 @@ impl StateDir {
         make: impl FnOnce(&Registry, &mut Puts) -> Result<T, ChangeError>,
     ) -> Result<Change<T>, ChangeError> {
         self.check_sealing_key(key)?;
+
         let failed = |e| StateError::database("changing the registry", e);
         let macs = Macs::new(key);
         let transaction = self
             .db
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
+
         let (before, mut rows) = macs.load_registry(&transaction)?;
         let root = read_root(&transaction)?.1;
         let mut puts = Puts::default();
@@ -229,10 +233,12 @@ impl StateDir {
             crate::db::raise_version_for(&transaction, &row.body).map_err(failed)?;
             rows.put(table, row_key, row);
         }
+
         let after = macs.store(&transaction, generation, &rows)?;
         write_session(&transaction, &macs, self.session, &after)?;
         let registry = Registry::from_rows(generation, &rows)?;
         transaction.commit().map_err(failed)?;
+
         Ok(Change {
             generation,
             roots: Roots {
@@ -280,6 +286,7 @@ impl Puts {
             signing_keys,
             now,
         } = new;
+
         if registry.customer(&id).is_some()
             || self.0.contains_key(&(Table::Customer, id.to_string()))
         {
@@ -288,9 +295,11 @@ impl Puts {
         if !policy.allows_suite(suite) {
             return Err(ChangeError::SuiteNotAllowed { suite });
         }
+
         for new in signing_keys {
             self.signing_key(&signing_key(registry, id.clone(), new, now)?)?;
         }
+
         let new = NewVersion {
             customer: &id,
             version: version_after(named, &id)?,
@@ -299,6 +308,7 @@ impl Puts {
         };
         let made = master_key(key, domain, new, now)?;
         self.master_key(&made.key);
+
         let customer = Customer {
             id,
             status: CustomerStatus::Active,
@@ -318,6 +328,7 @@ impl Puts {
                 customer: key.customer.clone(),
             });
         }
+
         self.put(Table::SigningKey, id, key);
         Ok(())
     }
@@ -355,6 +366,7 @@ fn signing_key(
         not_before,
         not_after,
     } = new;
+
     if let Some(existing) = registry.signing_key(&keyid) {
         return Err(ChangeError::KeyExists {
             keyid,
@@ -368,6 +380,7 @@ fn signing_key(
         return Err(ChangeError::NeverValid { keyid });
     }
     algorithm.check(&public_key)?;
+
     Ok(SigningKey {
         keyid,
         customer,
@@ -386,7 +399,7 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) customer: &'a CustomerId,
     pub(crate) version: KeyVersion,
     pub(crate) suite: Suite,
-    /// The part that a split gave this D-TA. Without a part, the key gets a fresh secret.
+    /// The threshold share that a split gave this D-TA. Without one, the key gets a fresh secret.
     pub(crate) part: Option<(Part, MasterSecret)>,
 }
 
@@ -407,6 +420,7 @@ pub(crate) fn master_key(
         Some((part, secret)) => (Some(part), secret),
         None => (None, MasterSecret::random().map_err(|_| SealError::Random)?),
     };
+
     let context = KeyContext {
         authority: sealing.context().authority.as_bytes(),
         customer: customer.as_str(),
@@ -416,6 +430,7 @@ pub(crate) fn master_key(
     let proof = secret
         .prove_knowledge(&context.to_bytes())
         .map_err(|_| SealError::Random)?;
+
     let commitment = secret.commitment().to_compressed();
     let header = MasterHeader {
         customer,
@@ -431,6 +446,7 @@ pub(crate) fn master_key(
             EscrowedSecret::seal(domain, authority, of, &secret.to_be_bytes())
         })
         .transpose()?;
+
     let key = MasterKey {
         customer: customer.clone(),
         version,

@@ -20,7 +20,7 @@ pub struct Customer {
     pub id: CustomerId,
     pub status: CustomerStatus,
     pub policy: Policy,
-    /// When it was registered.
+    /// When the customer was registered.
     pub created: Timestamp,
 }
 
@@ -30,7 +30,7 @@ pub struct Customer {
 pub enum CustomerStatus {
     /// Served.
     Active,
-    /// It may only read about itself. Every other request is refused as `suspended`.
+    /// The customer may only read about itself. Every other request is refused as `suspended`.
     Suspended,
 }
 
@@ -61,7 +61,7 @@ pub struct SigningKey {
     #[serde(with = "hex::serde")]
     pub public_key: Vec<u8>,
     pub roles: BTreeSet<Role>,
-    /// When it was registered.
+    /// When the key was registered.
     pub created: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_before: Option<Timestamp>,
@@ -74,7 +74,7 @@ pub struct SigningKey {
 }
 
 impl SigningKey {
-    /// Whether it may be used at `now`.
+    /// Whether the key may be used at `now`.
     pub fn validity(&self, now: Timestamp) -> KeyValidity {
         if self.revoked_at.is_some() {
             KeyValidity::Revoked
@@ -230,16 +230,16 @@ pub struct MasterKey {
     /// Schnorr proof of knowledge of `s`, bound to [`mpin::KeyContext`], 64 bytes; hex in JSON.
     #[serde(with = "hex::serde")]
     pub proof: [u8; 64],
-    /// Whether it is in use.
+    /// Whether the key is in use.
     pub state: KeyState,
-    /// When it was made.
+    /// When the key was created.
     pub created: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired_at: Option<Timestamp>,
-    /// Set if the key is this D-TA's part of a group's key.
+    /// Set if the key is this D-TA's threshold share of a group's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
-    /// The order of the split that made this part, while it is served. Earlier releases kept none.
+    /// The order of the split that made this threshold share, while the share is served. Earlier releases kept none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<Box<split::Order>>,
     /// The secret. Wiped when the key is retired.

@@ -12,10 +12,11 @@ use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 
 use crate::error::StateError;
 
-/// The version of the schema below. Version 4 has the tables of version 3, but a master key may be a part.
+/// The version of the schema below. Version 4 has the tables of version 3, but a master key may be a threshold share.
 pub(crate) const SCHEMA_VERSION: i64 = 4;
-/// In version 5 a part may have its order, and in version 6 a revocation its requested day. Only [`raise_version_for`]
-/// sets them. So an earlier release opens a database without such rows, and calls one with them newer and not damaged.
+/// In version 5 a threshold share may have its split order, and in version 6 a revocation its requested day. Only
+/// [`raise_version_for`] sets these versions. So an earlier release opens a database without such rows, and calls one
+/// with them newer and not damaged.
 pub(crate) const NEWEST_VERSION: i64 = 6;
 /// `DTA1`, in the header of the file.
 const APPLICATION_ID: i64 = 0x4454_4131;
@@ -78,6 +79,7 @@ pub(crate) fn open(path: &Path) -> Result<Connection, StateError> {
         migrate(&mut db)?;
     }
     check_schema(&db)?;
+
     let failed = |e| StateError::database("opening the database", e);
     db.execute_batch(
         "PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
@@ -85,6 +87,7 @@ pub(crate) fn open(path: &Path) -> Result<Connection, StateError> {
     )
     .map_err(failed)?;
     check_integrity(&db)?;
+
     // A killed process may have left pages with data that should have been wiped.
     empty_log(&db)?;
     Ok(db)
@@ -101,6 +104,7 @@ fn connect(path: &Path) -> Result<Connection, StateError> {
     let failed = |e| StateError::database("opening the database", e);
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let db = Connection::open_with_flags(path, flags).map_err(failed)?;
+
     db.busy_timeout(Duration::from_secs(2)).map_err(failed)?;
     db.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)
         .map_err(failed)?;
@@ -115,12 +119,14 @@ fn check_versions(db: &Connection) -> Result<i64, StateError> {
         db.pragma_query_value(None, pragma, |row| row.get::<_, i64>(0))
             .map_err(|e| StateError::database("opening the database", e))
     };
+
     let application = read("application_id")?;
     if application != APPLICATION_ID {
         return Err(StateError::NotState {
             detail: format!("its application id is {application}, expected {APPLICATION_ID}"),
         });
     }
+
     match read("user_version")? {
         found @ 1..=NEWEST_VERSION => Ok(found),
         found if found > NEWEST_VERSION => Err(StateError::NewerSchema {
@@ -153,6 +159,7 @@ fn migrate(db: &mut Connection) -> Result<(), StateError> {
     let transaction = db
         .transaction_with_behavior(TransactionBehavior::Immediate)
         .map_err(failed)?;
+
     let there = objects(&transaction)?;
     for sql in ADDED {
         if !there.iter().any(|(_, existing)| existing == sql) {
@@ -162,6 +169,7 @@ fn migrate(db: &mut Connection) -> Result<(), StateError> {
     transaction
         .pragma_update(None, "user_version", SCHEMA_VERSION)
         .map_err(failed)?;
+
     // Check the schema before committing, in case anything else is missing.
     check_schema(&transaction)?;
     transaction.commit().map_err(failed)
@@ -175,6 +183,7 @@ fn check_schema(db: &Connection) -> Result<(), StateError> {
             detail: format!("the {name} is not part of the expected schema"),
         });
     }
+
     if found.len() == TABLES {
         Ok(())
     } else {
@@ -189,6 +198,7 @@ fn objects(db: &Connection) -> Result<Vec<(String, String)>, StateError> {
     let failed = |e| StateError::database("reading the schema", e);
     let sql = "SELECT type, name, sql FROM sqlite_schema WHERE type <> 'index' OR sql IS NOT NULL";
     let mut statement = db.prepare(sql).map_err(failed)?;
+
     let object = |row: &rusqlite::Row<'_>| {
         let name = format!("{} {}", row.get::<_, String>(0)?, row.get::<_, String>(1)?);
         Ok((name, row.get::<_, Option<String>>(2)?.unwrap_or_default()))

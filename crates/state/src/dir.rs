@@ -88,11 +88,13 @@ impl StateDir {
                 path: path.to_owned(),
             });
         }
+
         remove_unfinished(path)?;
         let (from, to) = (path.join(UNFINISHED), path.join(DATABASE));
         write_database(&from, write)?;
         fs::rename(&from, &to).map_err(io_error("rename to its final name", &from))?;
         sync(path)?;
+
         Self::open_locked(path, lock)
     }
 
@@ -109,6 +111,7 @@ impl StateDir {
                 path: path.to_owned(),
             });
         }
+
         check_private(path)?;
         let lock = lock(path)?;
         remove_unfinished(path)?;
@@ -146,7 +149,7 @@ impl StateDir {
         mac::read_generation(&self.db)
     }
 
-    /// How many master keys there are, retired ones included. Nothing vouches for that before an unlock.
+    /// How many master keys there are, retired ones included. The count is unauthenticated before an unlock.
     pub fn count_master_keys(&self) -> Result<usize, StateError> {
         let count = self
             .db
@@ -168,6 +171,7 @@ impl StateDir {
         let (generation, rows) = macs.load(&self.db)?;
         check_session(&self.db, &macs)?;
         let registry = Registry::from_rows(generation, &rows)?;
+
         self.complete(key)?;
         self.backup_key(key)?;
         Ok(registry)
@@ -200,12 +204,14 @@ impl StateDir {
             .query_row(&sql, [], |row| row.get(0))
             .optional()
             .map_err(failed)?;
+
         let sql = "SELECT json FROM key_escrow WHERE name = ?1";
         let escrow: Option<String> = self
             .db
             .query_row(sql, [table], |row| row.get(0))
             .optional()
             .map_err(failed)?;
+
         let Some(sealed) = sealed else {
             return Ok(None);
         };
@@ -219,11 +225,12 @@ impl StateDir {
         }))
     }
 
-    /// Creates the backup key on first unlock, for a D-TA that was founded without one.
+    /// Creates the backup key on first unlock, for a D-TA that was initialised without one.
     fn complete(&self, key: &SealingKey) -> Result<(), StateError> {
         if self.sealed_key("backup_key")?.is_some() {
             return Ok(());
         }
+
         let failed = |e| StateError::database("writing the backup key", e);
         let transaction = self.db.unchecked_transaction().map_err(failed)?;
         let sealed = new_backup_key(&self.chain, key)?;
@@ -255,6 +262,7 @@ impl StateDir {
         let chain = read_chain(&db)?;
         let wraps = read_wraps(&db, &chain)?;
         check_wraps(&chain, &wraps)?;
+
         Ok(Self {
             path: path.to_owned(),
             db,
@@ -278,10 +286,12 @@ fn write_database(
     // Create the file here rather than in SQLite, so that it is private from the start.
     private_file(path, OpenOptions::new().create_new(true))?;
     let mut db = db::make(path)?;
+
     let failed = |e| StateError::database("writing the new database", e);
     let transaction = db.transaction().map_err(failed)?;
     write(&transaction)?;
     transaction.commit().map_err(failed)?;
+
     db.close().map_err(|(_, e)| failed(e))?;
     sync(path)
 }
@@ -294,12 +304,14 @@ fn write_genesis(
 ) -> Result<(), StateError> {
     insert_chain(db, chain)?;
     insert_wraps(db, wraps)?;
+
     let mut log_key = Zeroizing::new([0; 32]);
     aws_lc_rs::rand::fill(&mut *log_key).map_err(|_| SealError::Random)?;
     let domain = chain.current().domain.as_ref();
     let escrow = escrow(domain, chain.authority_id(), (Escrowed::LogKey, &log_key))?;
     insert_sealed(db, "log_key", &key.seal_log_key(&log_key, escrow)?)?;
     insert_sealed(db, "backup_key", &new_backup_key(chain, key)?)?;
+
     Macs::new(key).store(db, 0, &Rows::default()).map(drop)
 }
 
@@ -318,6 +330,7 @@ pub(crate) fn insert_sealed(
     let failed = |e| StateError::database("writing a sealed key", e);
     let sql = format!("INSERT OR REPLACE INTO {table} (id, sealed) VALUES (1, ?1)");
     db.execute(&sql, [key.sealed.to_bytes()]).map_err(failed)?;
+
     if let Some(escrow) = &key.escrow {
         let json = base::json::canonical(escrow);
         let json = String::from_utf8(json).expect("JSON is UTF-8");
@@ -393,6 +406,7 @@ fn read_chain(db: &Connection) -> Result<ManifestChain, StateError> {
     let texts = statement
         .query_map([], |row| row.get::<_, String>(0))
         .map_err(failed)?;
+
     let mut manifests = Vec::new();
     for text in texts {
         let text = text.map_err(failed)?;
@@ -411,6 +425,7 @@ fn read_wraps(db: &Connection, chain: &ManifestChain) -> Result<Vec<Wrap>, State
     let sql =
         "SELECT hsm, token_label, key_label, iv, ciphertext FROM wrap ORDER BY hsm, key_label";
     let mut statement = db.prepare(sql).map_err(failed)?;
+
     let name = |row: &rusqlite::Row<'_>, at: usize| {
         let text: String = row.get(at)?;
         text.parse().map_err(|e: quorum::NameError| {
@@ -433,6 +448,7 @@ fn read_wraps(db: &Connection, chain: &ManifestChain) -> Result<Vec<Wrap>, State
             },
         })
     };
+
     let wraps = statement.query_map([], wrap).map_err(failed)?;
     wraps.collect::<Result<_, _>>().map_err(failed)
 }
@@ -451,6 +467,7 @@ pub(crate) fn check_wraps(chain: &ManifestChain, wraps: &[Wrap]) -> Result<(), S
             ),
         });
     }
+
     if wraps.len() != keys.len() {
         return Err(StateError::Corrupt {
             detail: format!(

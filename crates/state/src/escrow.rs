@@ -1,6 +1,6 @@
-//! Escrow: copies of secrets that the domain set can open without the HSM.
+//! Escrow: copies of secrets that the domain set can decrypt without the HSM.
 //!
-//! An escrow is 32 bytes sealed to the domain set's public key with HPKE (RFC 9180): base mode, DHKEM(X25519,
+//! An escrow is 32 bytes encrypted to the domain set's public key with HPKE (RFC 9180): base mode, DHKEM(X25519,
 //! HKDF-SHA256), HKDF-SHA256, ChaCha20-Poly1305, and an empty `aad`. `info` identifies the secret, so that one escrow
 //! cannot be substituted for another:
 //!
@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::customer::MasterKey;
 use crate::seal::{MasterHeader, SealError};
 
-/// 32 bytes sealed to the domain set. In JSON: `ciphertext`, `domain_set` and `enc`, all as hex.
+/// 32 bytes encrypted to the domain set. In JSON: `ciphertext`, `domain_set` and `enc`, all as hex.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EscrowedSecret {
@@ -40,7 +40,7 @@ pub(crate) enum Escrowed<'a> {
 }
 
 impl EscrowedSecret {
-    /// Seals a secret to the domain set's public key.
+    /// Encrypts a secret to the domain set's public key.
     pub(crate) fn seal(
         domain: &DomainSet,
         authority: AuthorityId,
@@ -52,6 +52,7 @@ impl EscrowedSecret {
         let hpke::Sealed { enc, ciphertext } =
             hpke::seal(public, &of.info(authority, domain_set), secret, &[])
                 .ok_or(SealError::DomainKey)?;
+
         Ok(Self {
             domain_set,
             enc,
@@ -59,7 +60,7 @@ impl EscrowedSecret {
         })
     }
 
-    /// Opens the escrow with the key that M domain holders reconstruct.
+    /// Decrypts the escrow with the key that M domain holders reconstruct.
     pub(crate) fn open(
         &self,
         key: &DomainSecretKey,
@@ -71,6 +72,7 @@ impl EscrowedSecret {
         let opened = PrivateKey::from_bytes(key.as_bytes())
             .open(&self.enc, &info, &self.ciphertext, &[])
             .ok_or_else(does_not_open)?;
+
         let bytes: &[u8; 32] = opened.as_slice().try_into().map_err(|_| does_not_open())?;
         Ok(Zeroizing::new(*bytes))
     }
@@ -96,6 +98,7 @@ impl Escrowed<'_> {
             #[serde(flatten)]
             master: Option<Master<'a>>,
         }
+
         #[derive(Serialize)]
         struct Master<'a> {
             commitment: String,
@@ -103,6 +106,7 @@ impl Escrowed<'_> {
             key: String,
             suite: &'static str,
         }
+
         let (line, master) = match self {
             Self::Master(header) => (
                 "dta escrow v1\n",
@@ -116,6 +120,7 @@ impl Escrowed<'_> {
             Self::LogKey => ("dta log key escrow v1\n", None),
             Self::BackupKey => ("dta backup key escrow v1\n", None),
         };
+
         let header = Header {
             authority,
             domain_set,
@@ -147,7 +152,7 @@ impl MasterKey {
     }
 }
 
-/// Opens the escrow of a master key and compares the secret with its commitment.
+/// Decrypts the escrow of a master key and compares the secret with its commitment.
 ///
 /// # Errors
 /// When there is no escrow, it belongs to another domain key or master key, or it holds a different secret.
@@ -159,9 +164,11 @@ pub fn open_escrow(
     let of = Escrowed::Master(master.header());
     let escrow = master.escrow.as_ref();
     let escrow = escrow.ok_or_else(|| SealError::NoEscrow { what: of.name() })?;
+
     let bytes = escrow.open(key, authority, of)?;
     let secret = <MasterSecret>::from_be_bytes(&bytes)
         .map_err(|_| SealError::EscrowDoesNotOpen { what: of.name() })?;
+
     if secret.commitment().to_compressed() != master.commitment {
         return Err(SealError::OtherCommitment { what: of.name() });
     }

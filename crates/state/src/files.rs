@@ -55,6 +55,7 @@ pub(crate) fn lock(path: &Path) -> Result<Lock, StateError> {
         }
         Err(e) => return Err(io_error("lock", &file_path)(e.into())),
     }
+
     file.set_len(0)
         .and_then(|()| writeln!(file, "{}", std::process::id()))
         .map_err(io_error("write", &file_path))?;
@@ -86,6 +87,7 @@ pub(crate) fn check_private(path: &Path) -> Result<(), StateError> {
             detail: format!("{} is a symbolic link", path.display()),
         });
     }
+
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
         return Err(StateError::NotPrivate {

@@ -1,7 +1,8 @@
-//! The fingerprint of a D-TA's keys, customers and holders. A backup that has the state's fingerprint lacks none of them.
+//! The state digest: a hash of a D-TA's keys, customers and holders. A backup with the current digest lacks none of
+//! them.
 //!
-//! It leaves out the revocations, which customers make all day and can repeat after a restore. It needs no secret, so
-//! a sealed authority knows it too.
+//! The digest leaves out the revocations, which customers make all day and can repeat after a restore. It needs no
+//! secret, so a sealed authority knows it too. Machine-readable output calls it the fingerprint.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::error::StateError;
 use crate::mac::{Carried, Table};
 
 impl StateDir {
-    /// The fingerprint of the keys, customers and holders on disk.
+    /// The digest of the keys, customers and holders on disk.
     pub fn fingerprint(&self) -> Result<Hash, StateError> {
         let admin_records = self.admin_chain()?.map_or(0, |it| it.records().len());
         let tables = Carried::read(&self.db)?.tables;
@@ -24,7 +25,7 @@ impl StateDir {
 }
 
 impl Backup {
-    /// The fingerprint of the keys, customers and holders in this backup.
+    /// The digest of the keys, customers and holders in this backup.
     pub fn fingerprint(&self) -> Hash {
         let admin_records = self.admin_records().len();
         fingerprint(self.chain(), admin_records, &self.stored().tables)
@@ -40,6 +41,7 @@ fn fingerprint(
         .chain_update(b"dta fingerprint v1\n")
         .chain_update(chain.current().hash().as_bytes())
         .chain_update((admin_records as u64).to_be_bytes());
+
     for (table, (_, mac)) in tables {
         if *table != Table::Revocation {
             hash.update(mac);

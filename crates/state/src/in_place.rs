@@ -36,10 +36,12 @@ impl Watched {
         let Ok(found) = std::fs::symlink_metadata(&self.path) else {
             return self.identity.is_none();
         };
+
         let identity = (found.dev(), found.ino());
         if *self.identity.get_or_insert(identity) != identity {
             return false;
         }
+
         self.was_cut |= found.len() < self.length;
         self.length = found.len();
         !self.was_cut

@@ -105,6 +105,7 @@ pub fn open_k_hsm(
         .try_into()
         .map_err(|_| OpenKHsmError::WrongKey)?;
     let k_hsm = KHsm(Zeroizing::new(*bytes));
+
     let found = k_hsm.check_value(&context.set_id, context.epoch);
     if bool::from(found.as_bytes().ct_eq(check_value.as_bytes())) {
         Ok(k_hsm)
@@ -141,6 +142,7 @@ fn wrap_aad(key: &HsmKey, context: &SealContext) -> Vec<u8> {
     aad.extend_from_slice(context.authority.as_bytes());
     aad.extend_from_slice(context.set_id.as_bytes());
     aad.extend_from_slice(&context.epoch.to_be_bytes());
+
     for text in [key.hsm.as_str(), key.key_label.as_str()] {
         let length = u16::try_from(text.len()).expect("names have at most 64 bytes");
         aad.extend_from_slice(&length.to_be_bytes());

@@ -21,6 +21,7 @@ impl LockedKey {
         let offset = memory.as_ptr().align_offset(page);
         let lock = region::lock(memory[offset..].as_ptr(), page)
             .map_err(|e| LockMemoryError(e.to_string()))?;
+
         let mut key = Self {
             _lock: lock,
             memory,

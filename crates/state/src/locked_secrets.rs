@@ -28,8 +28,10 @@ fn grow(free: &mut Vec<&'static Slot>, count: usize) -> Result<(), LockMemoryErr
     if free.len() >= count {
         return Ok(());
     }
+
     // Leave enough of the limit for the sealing keys of an unlock, a reshare and a drill, which cannot do without.
     let _room = [(); 3].map(|()| LockedKey::new(|_| ()));
+
     let mut outcome = Ok(());
     for page in new_pages(count - free.len(), region::page::size()) {
         match region::lock(page.as_ptr(), size_of_val(page)) {
@@ -66,9 +68,11 @@ impl LockedSecret {
         let mut free = lock(&FREE);
         let outcome = grow(&mut free, 1);
         let slot = free.pop().expect("there is room for one");
+
         for (word, bytes) in slot.iter().zip(secret.to_be_bytes().as_chunks().0) {
             word.store(u64::from_ne_bytes(*bytes), Ordering::Relaxed);
         }
+
         let commitment = OnceLock::new();
         (Self { slot, commitment }, outcome)
     }
@@ -79,6 +83,7 @@ impl LockedSecret {
         for (word, bytes) in self.slot.iter().zip(bytes.as_chunks_mut().0) {
             *bytes = word.load(Ordering::Relaxed).to_ne_bytes();
         }
+
         let secret =
             <MasterSecret>::from_be_bytes(&bytes).expect("these are the bytes of a master secret");
         let commitment = *self.commitment.get_or_init(|| secret.commitment());

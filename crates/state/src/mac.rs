@@ -110,10 +110,12 @@ impl Macs {
         if !same(&self.root_over(generation, &carried.macs()), &carried.root) {
             return Err(not_together(generation));
         }
+
         let (_, mac) = carried.tables[&Table::Revocation];
         if same(&self.set_mac(Table::Revocation, revocations), &mac) {
             return Ok(());
         }
+
         Err(StateError::TamperedTable {
             table: Table::Revocation.name(),
             detail: "it differs from the table that was checked at unlock".to_owned(),
@@ -141,6 +143,7 @@ impl Macs {
         let count = i64::try_from(revocations.count).expect("rows fit into 63 bits");
         let mac = self.set_mac(Table::Revocation, revocations);
         carried.tables.insert(Table::Revocation, (count, mac));
+
         let root = self.root_over(generation, &carried.macs());
         write_table_macs(db, generation, &carried.tables, &root)?;
         Ok(root)
@@ -160,6 +163,7 @@ impl Macs {
             }
             self.check_table(table, stored)?;
         }
+
         let generation = stored.generation;
         if !same(&self.root(generation, &stored.rows), &stored.root) {
             return Err(not_together(generation));
@@ -196,6 +200,7 @@ impl Macs {
             table: table.name(),
             detail,
         };
+
         let have = stored.rows.count(table);
         let (written, mac) = &table_entry(stored.tables.get(&table).copied(), table)?;
         if *written != have {
@@ -204,6 +209,7 @@ impl Macs {
                 counted(have, "row")
             )));
         }
+
         if !same(&self.table(table, &stored.rows), mac) {
             return Err(tampered(
                 "a row was replaced with a different or older one".to_owned(),
@@ -219,6 +225,7 @@ impl Macs {
         if table == Table::Revocation {
             return self.set_mac(table, &self.set_hash(table, rows));
         }
+
         let name = [table.name().as_bytes()].into_iter();
         let macs = rows.table(table).values().map(|row| row.mac.as_slice());
         self.over("dta registry table v1", name.chain(macs))

@@ -86,6 +86,7 @@ impl Carried {
         for table in Table::ALL {
             tables.insert(table, table_entry(read_table(db, table)?, table)?);
         }
+
         let (generation, root) = read_root(db)?;
         Ok(Self {
             generation,
@@ -136,6 +137,7 @@ impl Stored {
                 tables.insert(table, found);
             }
         }
+
         let (generation, root) = read_root(db)?;
         Ok(Self {
             generation,
@@ -159,6 +161,7 @@ impl Stored {
                 crate::db::raise_version_for(db, &row.body).map_err(failed)?;
             }
         }
+
         let macs = self.tables.iter().map(|(table, (_, mac))| (*table, *mac));
         write_macs(db, self.generation, &self.rows, &macs.collect(), &self.root)
     }
@@ -191,6 +194,7 @@ pub(crate) fn write_table_macs(
         )
         .map_err(failed)?;
     }
+
     let number = i64::try_from(generation).expect("generations fit into 63 bits");
     db.execute(
         "INSERT OR REPLACE INTO registry (id, generation, mac) VALUES (1, ?1, ?2)",
@@ -219,6 +223,7 @@ fn read_rows(db: &Connection, table: Table) -> Result<Vec<(String, Row)>, StateE
     let failed = |e| StateError::database("reading the registry", e);
     let sql = format!("SELECT key, body, mac FROM {} ORDER BY key", table.name());
     let mut statement = db.prepare(&sql).map_err(failed)?;
+
     let row = |row: &rusqlite::Row<'_>| {
         Ok((
             row.get(0)?,
@@ -248,6 +253,7 @@ pub(crate) fn read_root(db: &Connection) -> Result<(u64, [u8; 32]), StateError> 
         .query_row(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))
         .optional()
         .map_err(|e| StateError::database("reading the registry", e))?;
+
     row.and_then(|(generation, mac)| Some((u64::try_from(generation).ok()?, mac)))
         .ok_or_else(|| StateError::TamperedTable {
             table: "registry",

@@ -27,6 +27,7 @@ impl FromStr for CustomerId {
             && text.bytes().all(allowed)
             && !text.starts_with('-')
             && !text.ends_with('-');
+
         if fits {
             Ok(Self(text.to_owned()))
         } else {
@@ -138,6 +139,7 @@ impl FromStr for KeyVersion {
     fn from_str(text: &str) -> Result<Self, KeyVersionError> {
         let digits = text.strip_prefix('k').ok_or(KeyVersionError)?;
         let number = digits.parse().map_err(|_| KeyVersionError)?;
+
         // One text per version: no leading zero, no sign.
         let version = Self(number);
         if number > 0 && version.to_string() == text {

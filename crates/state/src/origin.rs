@@ -72,6 +72,7 @@ impl StateDir {
         if disk < latest {
             return Err(StateError::OlderThanLog { disk, log: latest });
         }
+
         let log = logged.generation.unwrap_or(0);
         let Some(known) = logged.root else {
             return match disk - latest {
@@ -80,9 +81,12 @@ impl StateDir {
                 _ => Err(StateError::LogIsBehind { disk, log: latest }),
             };
         };
+
         if root == known {
             return Ok(GenerationCheck::Same);
         }
+
+        // The roots differ. Only a later generation from the last logged unlock session continues the log.
         let made_in = read_session(&self.db)?.map(|(session, _)| session);
         match disk > log && made_in.is_some() && made_in == logged.session {
             true => Ok(GenerationCheck::Unlogged { generation: disk }),
@@ -105,6 +109,7 @@ pub(crate) fn write_session(
         ),
         None => db.execute("DELETE FROM registry_session", []),
     };
+
     written
         .map(drop)
         .map_err(|e| StateError::database("writing the registry", e))
@@ -115,6 +120,7 @@ pub(crate) fn check_session(db: &Connection, macs: &Macs) -> Result<(), StateErr
     let Some((session, mac)) = read_session(db)? else {
         return Ok(());
     };
+
     match macs.is_session(&session, &read_root(db)?.1, &mac) {
         true => Ok(()),
         false => Err(StateError::TamperedTable {

@@ -43,6 +43,7 @@ impl PendingObject {
     pub fn decode(bytes: &[u8], authority: AuthorityId) -> Result<Self, AnchorError> {
         let object: Self =
             serde_json::from_slice(bytes).map_err(|e| AnchorError::Unreadable(e.to_string()))?;
+
         if object.authority == authority {
             Ok(object)
         } else {

@@ -35,7 +35,7 @@ pub struct Policy {
     /// proxies can enforce this, and a compromised proxy can lie about the caller's address.
     #[serde(deserialize_with = "listed")]
     pub ip_ranges: BTreeSet<IpRange>,
-    /// Operations whose replies must be sealed to a key in the request. By default, server shares.
+    /// Operations whose replies must be encrypted to a key in the request. By default, server shares.
     pub require_sealed: BTreeSet<Operation>,
     /// The web origins whose pages may redeem tickets, at most [`Policy::MOST_LISTED`]; none by default.
     #[serde(deserialize_with = "listed")]
@@ -55,6 +55,7 @@ impl Policy {
             let (one, other) = (self.rate(operation), other.rate(operation));
             (operation, one.slower(other))
         };
+
         Self {
             operations: &self.operations & &other.operations,
             permit_window_days: self.permit_window_days.min(other.permit_window_days),
@@ -76,7 +77,7 @@ impl Policy {
         named.unwrap_or_else(|| Rate::default_of(operation))
     }
 
-    /// Whether replies to this operation must be sealed.
+    /// Whether replies to this operation must be encrypted.
     pub fn requires_sealed(&self, operation: Operation) -> bool {
         self.require_sealed.contains(&operation)
     }
@@ -266,6 +267,7 @@ mod suites {
         let names = Vec::<String>::deserialize(deserializer)?;
         let suites: Result<Vec<Suite>, _> = names.iter().map(|name| name.parse()).collect();
         let suites = suites.map_err(D::Error::custom)?;
+
         Ok(Suite::ALL
             .into_iter()
             .filter(|suite| suites.contains(suite))

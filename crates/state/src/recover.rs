@@ -24,7 +24,7 @@ use crate::mac::{Macs, Rows, Stored, Table};
 use crate::registry::Registry;
 use crate::seal::SealingKey;
 
-/// Everything in a backup, opened with the domain key. Its secrets are wiped when it is dropped.
+/// Everything in a backup, decrypted with the domain key. Its secrets are wiped when it is dropped.
 #[derive(Debug)]
 pub struct OpenedBackup {
     registry: Registry,
@@ -46,7 +46,7 @@ impl OpenedBackup {
 }
 
 impl Backup {
-    /// Opens the whole backup without an HSM, using the key that M domain holders reconstruct.
+    /// Decrypts the whole backup without an HSM, using the key that M domain holders reconstruct.
     ///
     /// # Errors
     /// When the D-TA has no domain set, the key is wrong, an escrow does not open or does not match its commitment, or
@@ -58,6 +58,7 @@ impl Backup {
         if key.public() != domain.public_key {
             return Err(BackupError::OtherDomainKey);
         }
+
         let backup_key =
             self.sealed_backup_key()?
                 .open_escrow(key, authority, Escrowed::BackupKey)?;
@@ -65,11 +66,13 @@ impl Backup {
         let registry = self.registry()?;
         let secrets = open_masters(&registry, |master| open_escrow(key, authority, master))?;
         self.check_mac(&backup_key, &secrets)?;
+
         let log_key = self
             .sealed_log_key()?
             .open_escrow(key, authority, Escrowed::LogKey)?;
         let served = registry.master_keys().filter(|master| master.is_served());
         let masters = served.cloned().zip(secrets).collect();
+
         Ok(OpenedBackup {
             registry,
             masters,
@@ -83,7 +86,7 @@ impl Backup {
 #[derive(Debug)]
 pub struct Recovery<'a> {
     pub backup: &'a Backup,
-    /// The backup, opened with the domain key.
+    /// The backup, decrypted with the domain key.
     pub opened: &'a OpenedBackup,
     /// The successor of the backup's manifest, signed by M holders of its domain set.
     pub manifest: SignedManifest,
@@ -109,6 +112,7 @@ impl StateDir {
             wraps,
             sealing_key: key,
         } = recovery;
+
         let mut chain = backup.chain().clone();
         chain.append(manifest)?;
         let (current, before) = (chain.current(), backup.chain().current());
@@ -117,6 +121,7 @@ impl StateDir {
         }
         check_wraps(&chain, &wraps)?;
         check_sealing_key(&chain, key)?;
+
         let keys = backup
             .sealed_log_key()
             .and_then(|log| Ok((log, backup.sealed_backup_key()?)));
@@ -127,6 +132,7 @@ impl StateDir {
         let backup_key = key.seal_backup_key(&opened.backup_key, backup_key.escrow)?;
         let generation = backup.generation() + 1;
         let rows = sealed_anew(backup.stored(), opened, key)?;
+
         Self::make(path, |db| {
             insert_chain(db, &chain)?;
             insert_admin(db, backup.admin_records())?;
@@ -166,6 +172,7 @@ fn sealed_anew(
             rows.put(table, name.clone(), macs.row(table, name, row.body.clone()));
         }
     }
+
     for (master, secret) in &opened.masters {
         let mut master = master.clone();
         master.sealed = Some(key.seal_master(&master.header(), secret)?);
@@ -175,6 +182,7 @@ fn sealed_anew(
         let row = macs.row(Table::MasterKey, &name, body);
         rows.put(Table::MasterKey, name, row);
     }
+
     Ok(rows)
 }
 

@@ -90,7 +90,7 @@ impl Registry {
         self.master_keys_of(customer).filter(|key| key.is_served())
     }
 
-    /// From checked rows.
+    /// Builds the registry from rows whose MACs have been checked.
     pub(crate) fn from_rows(generation: u64, rows: &Rows) -> Result<Self, StateError> {
         let mut registry = Self {
             generation,
@@ -101,6 +101,7 @@ impl Registry {
                 (k.customer.clone(), k.version)
             })?,
         };
+
         for (keyid, key) in &registry.signing_keys {
             registry
                 .keyids
@@ -108,6 +109,7 @@ impl Registry {
                 .or_default()
                 .push(keyid.clone());
         }
+
         let owners = registry
             .signing_keys()
             .map(|key| &key.customer)
@@ -119,6 +121,7 @@ impl Registry {
                 });
             }
         }
+
         Ok(registry)
     }
 }

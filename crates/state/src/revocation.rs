@@ -192,6 +192,7 @@ impl Revocations {
             Some(revocation) => of.identities.insert(step.identity, revocation),
             None => of.identities.remove(&step.identity),
         };
+
         for gone in before.iter().flat_map(|revocation| revocation.points) {
             // Another identity may have the same point. A scan is fine, since changes are rare.
             let others = of.identities.values();
@@ -204,6 +205,7 @@ impl Revocations {
                 None => of.points.remove(&gone),
             };
         }
+
         if let Some(revocation) = now {
             of.note(&revocation);
         }
@@ -215,6 +217,7 @@ impl Revocations {
             hash,
             ..Self::default()
         };
+
         for (key, row) in rows.table(Table::Revocation) {
             let corrupt = |what: &str| StateError::Corrupt {
                 detail: format!("row {key} of table revocation {what}"),
@@ -227,10 +230,12 @@ impl Revocations {
             if registry.customer(&customer).is_none() {
                 return Err(corrupt("belongs to a customer who does not exist"));
             }
+
             let mut bytes = [0; 32];
             hex::decode_to_slice(identity, &mut bytes).map_err(|_| corrupt("names no identity"))?;
             let revocation: Revocation = serde_json::from_str(&row.body)
                 .map_err(|e| corrupt(&format!("cannot be read: {e}")))?;
+
             let of = found.customers.entry(customer).or_default();
             of.note(&revocation);
             of.identities.insert(bytes, revocation);
@@ -283,6 +288,7 @@ impl StateDir {
         let failed = |e| StateError::database("changing a revocation", e);
         let macs = Macs::new(key);
         let row_key = format!("{}/{}", step.customer, hex::encode(step.identity));
+
         let mut hash = step.hash;
         if let Some(before) = &step.before {
             macs.toggle(
@@ -292,12 +298,14 @@ impl StateDir {
             );
             hash.decrement();
         }
+
         let transaction = self
             .db
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(failed)?;
         let carried = mac::Carried::read(&transaction)?;
         macs.check_carried(&carried, &step.hash)?;
+
         if let Some(after) = &step.after {
             let body = body(after);
             macs.toggle(&mut hash, (Table::Revocation, row_key.as_str()), &body);
@@ -305,6 +313,7 @@ impl StateDir {
             if step.before.is_none() && hash.count() > Revocations::MOST {
                 return Err(ChangeError::TooManyRevocations);
             }
+
             crate::db::raise_version_for(&transaction, &body).map_err(failed)?;
             let row = macs.row(Table::Revocation, &row_key, body);
             let sql = "INSERT INTO revocation (key, body, mac) VALUES (?1, ?2, ?3) \
@@ -316,10 +325,12 @@ impl StateDir {
             let sql = "DELETE FROM revocation WHERE key = ?1";
             transaction.execute(sql, [&row_key]).map_err(failed)?;
         }
+
         let (generation, before) = (carried.generation() + 1, carried.root);
         let after = macs.store_carried(&transaction, carried, generation, &hash)?;
         write_session(&transaction, &macs, self.session, &after)?;
         transaction.commit().map_err(failed)?;
+
         Ok(RevocationChange {
             generation,
             roots: Roots { before, after },
@@ -333,7 +344,7 @@ fn body(revocation: &Revocation) -> String {
     String::from_utf8(body).expect("JSON is UTF-8")
 }
 
-/// The three marks as one text, 96 hex digits.
+/// The three point prefixes as one text, 96 hex digits.
 mod points {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};

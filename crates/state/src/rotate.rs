@@ -73,11 +73,13 @@ impl StateDir {
             let suite = suite
                 .or(registry.served_keys_of(id).last().map(|live| live.suite))
                 .unwrap_or(customer.policy.suites.first().copied().unwrap_or(Suite::Ro));
+
             for served in registry.served_keys_of(id) {
                 if served.state == KeyState::Live {
                     puts.master_key(&in_state(served, KeyState::Old));
                 }
             }
+
             if !customer.policy.allows_suite(suite) {
                 let mut policy = customer.policy.clone();
                 policy.suites.push(suite);
@@ -86,6 +88,7 @@ impl StateDir {
                     ..customer.clone()
                 });
             }
+
             let new = NewVersion {
                 customer: id,
                 version,
@@ -125,11 +128,13 @@ impl StateDir {
                 let id = id.clone();
                 return Err(ChangeError::OfAGroup { id, version });
             }
+
             puts.retire_one(registry, found, now)
         })
     }
 
-    /// Like [`StateDir::retire_master_key`], but also if a group may need the key. A part may be the last key.
+    /// Like [`StateDir::retire_master_key`], but also if a group may need the key. A threshold share may be the last
+    /// key.
     ///
     /// # Errors
     /// As [`StateDir::retire_master_key`], except for the refusals that this function overrides.
@@ -145,7 +150,7 @@ impl StateDir {
         })
     }
 
-    /// Marks the split of a part as finished, and retires the keys in `wipe`, which it returns.
+    /// Marks the split behind a threshold share as finished, and retires the keys in `wipe`, which it returns.
     ///
     /// # Errors
     /// When one of the keys is not in service, or the change cannot be written.
@@ -162,10 +167,13 @@ impl StateDir {
             if let Some(part) = &mut finished.part {
                 part.finished_at.get_or_insert(now.unix_seconds());
             }
+
             let wiped = wipe
                 .iter()
                 .map(|version| Ok(puts.retire(served(registry, id, *version)?, now)));
             let wiped = wiped.collect::<Result<_, ChangeError>>()?;
+
+            // The latest key that remains becomes the live one.
             match registry
                 .served_keys_of(id)
                 .filter(|key| !wipe.contains(&key.version))
@@ -188,6 +196,7 @@ impl StateDir {
         make: impl FnOnce(&Registry, &mut Puts) -> Result<T, ChangeError>,
     ) -> Result<Change<T>, ChangeError> {
         let change = self.change(key, make)?;
+
         // The key is already retired, and returning an error would imply otherwise. If this fails, the data in the
         // write-ahead log is still sealed, and the next open empties the log.
         let _ = self.empty_log();
@@ -214,6 +223,7 @@ impl Puts {
             }
             _ => {}
         }
+
         Ok(self.retire(found, now))
     }
 

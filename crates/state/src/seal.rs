@@ -83,6 +83,7 @@ impl SealingKey {
         let mut ikm = Zeroizing::new([0; 64]);
         ikm[..32].copy_from_slice(k_hsm.bytes());
         ikm[32..].copy_from_slice(k_quorum);
+
         let hkdf = Hkdf::<Sha256>::new(Some(context.set_id.as_bytes()), &*ikm);
         let epoch = context.epoch.to_be_bytes();
         let key = LockedKey::new(|key| {
@@ -105,12 +106,14 @@ impl SealingKey {
         let Some(sealed) = &key.sealed else {
             return Err(SealError::Wiped { what: what() });
         };
+
         let bytes = open(self.key.bytes(), &self.master_aad(&key.header()), sealed)
             .ok_or_else(|| SealError::DoesNotOpen { what: what() })?;
         let bytes: Option<&[u8; 32]> = bytes.as_slice().try_into().ok();
         let secret = bytes
             .and_then(|bytes| <MasterSecret>::from_be_bytes(bytes).ok())
             .ok_or_else(|| SealError::DoesNotOpen { what: what() })?;
+
         if secret.commitment().to_compressed() != key.commitment {
             return Err(SealError::OtherCommitment { what: what() });
         }
@@ -197,6 +200,7 @@ impl SealingKey {
             suite: &'static str,
             commitment: String,
         }
+
         framed(
             "dta master key v1\n",
             &Whole {
@@ -217,6 +221,7 @@ impl SealingKey {
             #[serde(skip_serializing_if = "Option::is_none")]
             escrow: Option<String>,
         }
+
         framed(
             first_line,
             &Whole {
@@ -276,7 +281,7 @@ pub(crate) struct SealedKey {
 }
 
 impl SealedKey {
-    /// Opens this key's escrow with the domain key.
+    /// Decrypts this key's escrow with the domain key.
     pub(crate) fn open_escrow(
         &self,
         key: &DomainSecretKey,
@@ -340,6 +345,7 @@ fn framed<T: Serialize>(first_line: &str, header: &T) -> Vec<u8> {
 fn seal(key: &[u8; 32], aad: &[u8], secret: &[u8; 32]) -> Result<SealedSecret, SealError> {
     let mut nonce = [0; NONCE_BYTES];
     aws_lc_rs::rand::fill(&mut nonce).map_err(|_| SealError::Random)?;
+
     // Room for the tag, so that growing leaves no copy of the secret behind.
     let mut buffer = Zeroizing::new(Vec::with_capacity(secret.len() + TAG_BYTES));
     buffer.extend_from_slice(secret);
@@ -350,6 +356,7 @@ fn seal(key: &[u8; 32], aad: &[u8], secret: &[u8; 32]) -> Result<SealedSecret, S
             &mut *buffer,
         )
         .expect("AES-GCM seals 32 bytes");
+
     Ok(SealedSecret {
         nonce,
         ciphertext: buffer.to_vec(),

@@ -68,6 +68,7 @@ impl StateDir {
             next_key,
             transcript,
         } = succession;
+
         self.check_sealing_key(key)?;
         let mut chain = self.chain().clone();
         chain.append(manifest)?;
@@ -82,6 +83,7 @@ impl StateDir {
             .map_err(failed)?;
         let (before, mut rows) = Macs::new(key).load(&transaction)?;
         let root = read_root(&transaction)?.1;
+
         let macs = Macs::new(next_key.unwrap_or(key));
         if let Some(resealing) = resealing {
             rows = resealing.write(&transaction, &macs, &rows)?;
@@ -89,6 +91,7 @@ impl StateDir {
         let generation = before + 1;
         let after = macs.store(&transaction, generation, &rows)?;
         write_session(&transaction, &macs, self.session, &after)?;
+
         let number = chain.manifests().len();
         insert_manifest(&transaction, number, &chain.manifests()[number - 1])?;
         transaction
@@ -97,6 +100,7 @@ impl StateDir {
         insert_wraps(&transaction, &wraps)?;
         insert_transcript(&transaction, generation, transcript)?;
         let registry = Registry::from_rows(generation, &rows)?;
+
         // A failed commit may still be on disk: its data was written, but perhaps not synced.
         self.in_doubt = true;
         transaction.commit().map_err(failed)?;
@@ -108,6 +112,7 @@ impl StateDir {
             self.has_old_pages = true;
             let _ = self.settle();
         }
+
         Ok(Change {
             generation,
             roots: Roots {
@@ -130,10 +135,12 @@ impl StateDir {
         if from.context() == to.context() {
             return Err(StateError::OtherSealingKey);
         }
+
         let log_key = self.log_key(from)?;
         let backup_key = self.backup_key(from)?;
         let domain = chain.current().domain.as_ref();
         let domain = domain.filter(|_| chain.current().domain != self.chain().current().domain);
+
         let kept = |key: SealedKey, of: Escrowed<'_>, secret: &[u8; 32]| match domain {
             Some(_) => escrow(domain, chain.authority_id(), (of, secret)),
             None => Ok(key.escrow),
@@ -141,6 +148,7 @@ impl StateDir {
         let log_escrow = kept(self.sealed_log_key()?, Escrowed::LogKey, &log_key)?;
         let of = Escrowed::BackupKey;
         let backup_escrow = kept(self.sealed_backup_key()?, of, backup_key.bytes())?;
+
         Ok(Resealing {
             from,
             to,
@@ -164,6 +172,7 @@ impl StateDir {
         if !self.in_doubt {
             return Ok(());
         }
+
         let doubt = |reason: String| StateError::InDoubt { reason };
         self.empty_log().map_err(|error| doubt(error.to_string()))?;
         let path = self.path().join(format!("{DATABASE}-wal"));
@@ -176,6 +185,7 @@ impl StateDir {
             Ok(left) => return Err(doubt(format!("{left} bytes are left in the log"))),
             Err(error) => return Err(doubt(error.to_string())),
         }
+
         self.in_doubt = false;
         Ok(())
     }
@@ -232,6 +242,7 @@ impl Resealing<'_> {
                 resealed.put(table, key.clone(), row);
             }
         }
+
         insert_sealed(db, "log_key", &self.log_key)?;
         insert_sealed(db, "backup_key", &self.backup_key)?;
         Ok(resealed)
@@ -242,10 +253,12 @@ impl Resealing<'_> {
         if table != Table::MasterKey {
             return Ok(row.body.clone());
         }
+
         let corrupt = |e: serde_json::Error| StateError::Corrupt {
             detail: format!("a master key cannot be read: {e}"),
         };
         let mut master: MasterKey = serde_json::from_str(&row.body).map_err(corrupt)?;
+
         // A retired key has only its public half.
         if master.sealed.is_some() {
             let secret = self.from.open_master(&master)?;
@@ -255,6 +268,7 @@ impl Resealing<'_> {
                 master.escrow = escrow(self.domain, self.to.context().authority, of)?;
             }
         }
+
         let body = base::json::canonical(&master);
         Ok(String::from_utf8(body).expect("JSON is UTF-8"))
     }

@@ -82,6 +82,7 @@ impl ChunkLine {
             keyid: key.verifying_key().keyid(),
             signature: SignatureHex::from_bytes(signature),
         };
+
         let json = to_secret_json(&line);
         let mut line = Zeroizing::new(Vec::with_capacity(json.len() + 1));
         line.extend_from_slice(&json);
@@ -109,6 +110,7 @@ impl ChunkLine {
                 found: self.keyid.chars().take(40).collect(),
             });
         }
+
         let content = self.content.0.as_str();
         key.verify(
             &message(context, self.position(), content),
@@ -177,6 +179,7 @@ fn message(context: &ReplyContext, position: Position, content: &str) -> Zeroizi
     let number = position.number;
     let which = if position.last { "last" } else { "more" };
     let head = format!("{PREFIX}\n{authority}\n{request}\n{number}\n{which}\n");
+
     let mut message = Zeroizing::new(Vec::with_capacity(head.len() + content.len()));
     message.extend_from_slice(head.as_bytes());
     message.extend_from_slice(content.as_bytes());

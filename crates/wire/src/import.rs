@@ -29,6 +29,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
     if bytes.len() > LONGEST_KEY {
         return Err(ImportError::TooLong(bytes.len()));
     }
+
     // 65 bytes may also be 64 hex digits and a line feed.
     if bytes.len() == 32 || (bytes.len() == 65 && bytes[0] == 4) {
         return Ok(VerifyingKey::from_raw(bytes)?);
@@ -36,6 +37,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
     if let Ok(key) = VerifyingKey::from_spki_der(bytes) {
         return Ok(key);
     }
+
     let text = text::tidy(&text::decode(bytes).map_err(|_| ImportError::Unknown)?);
     let text = text.trim();
     if text.contains("OPENSSH PRIVATE KEY") {
@@ -44,6 +46,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
     if text.contains("PRIVATE KEY") {
         return Err(ImportError::Private);
     }
+
     match key_blocks(text).as_slice() {
         [] => {}
         [block, ..] if block.label == "CERTIFICATE" => {
@@ -57,6 +60,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
             .into());
         }
     }
+
     if is_ssh_line(text) {
         let blob = STANDARD.decode(text.split_whitespace().nth(1).unwrap_or_default());
         return Ok(openssh::public_key(&blob.unwrap_or_default())?);
@@ -64,6 +68,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
     if text.starts_with('{') {
         return from_jwk(text);
     }
+
     match text.len() {
         64 | 130 => Ok(VerifyingKey::from_hex(text)?),
         _ => Err(ImportError::Unknown),
@@ -74,6 +79,7 @@ pub fn import_public_key(bytes: &[u8]) -> Result<VerifyingKey, ImportError> {
 pub fn import_signing_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
     let from_der =
         |der: &[u8]| SigningKey::from_pkcs8_der(der).or_else(|_| SigningKey::from_sec1_der(der));
+
     let text = text::decode(bytes).unwrap_or_default();
     let blocks = key_blocks(&text);
     let Some(block) = blocks
@@ -90,6 +96,7 @@ pub fn import_signing_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
             }
         });
     };
+
     match block.label.as_str() {
         "OPENSSH PRIVATE KEY" => openssh::private_key(&contents(block)?),
         "ENCRYPTED PRIVATE KEY" => Err(KeyForm::Encrypted.into()),
@@ -99,7 +106,7 @@ pub fn import_signing_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
     }
 }
 
-/// `openssl ecparam` puts the name of the curve before the key.
+/// The PEM blocks of a key file, without the curve parameters that `openssl ecparam` puts before the key.
 fn key_blocks(text: &str) -> Vec<Block> {
     let mut blocks = text::blocks(text);
     blocks.retain(|block| block.label != "EC PARAMETERS");
@@ -123,6 +130,7 @@ fn contents(block: &Block) -> Result<Zeroizing<Vec<u8>>, KeyForm> {
 fn from_block(block: &Block) -> Result<VerifyingKey, KeyError> {
     /// The length of a P-256 `SubjectPublicKeyInfo` with a compressed, 33-byte point.
     const COMPRESSED: usize = 59;
+
     let der = contents(block)?;
     VerifyingKey::from_spki_der(&der).map_err(|error| match error {
         KeyError::Spki if der.len() == COMPRESSED => KeyForm::Compressed.into(),
@@ -142,6 +150,7 @@ fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
             "is a key set; pass a single key from it".into(),
         ));
     }
+
     let member = |name: &str| members.get(name).and_then(Value::as_str);
     let coordinate = |name: &str| {
         let text = member(name).unwrap_or_default();
@@ -150,6 +159,7 @@ fn from_jwk(text: &str) -> Result<VerifyingKey, ImportError> {
             .and_then(|bytes| <[u8; 32]>::try_from(bytes).ok())
             .ok_or_else(|| ImportError::Jwk(format!("needs 32 bytes as base64url in `{name}`")))
     };
+
     match (member("kty"), member("crv")) {
         (Some("OKP"), Some("Ed25519")) => Ok(VerifyingKey::from_ed25519(coordinate("x")?)?),
         (Some("EC"), Some("P-256")) => {

@@ -1,6 +1,7 @@
-//! Key orders: the text that a customer, or two approvers, sign to register an additional signing key.
+//! Key requests: the text that a customer, or two approvers, sign to register an additional signing key. The file
+//! format calls it a key order.
 //!
-//! An order has eleven lines, each ending in a line feed, and exactly one valid spelling. So people can read what they
+//! A request has eleven lines, each ending in a line feed, and exactly one valid spelling. So people can read what they
 //! sign, and `openssl pkeyutl -sign -rawin` can sign it:
 //!
 //! ```text
@@ -18,10 +19,10 @@
 //! ```
 //!
 //! A customer's signature covers these bytes. It follows them in two more lines: `signed-by KEYID`, and `signature`
-//! with 128 hex digits. The first line separates an order from everything else that such a key signs, because signature
-//! bases begin with `"@method"` and tickets are base64url.
+//! with 128 hex digits. The first line separates a key request from everything else that such a key signs, because
+//! signature bases begin with `"@method"` and tickets are base64url.
 //!
-//! An order works only once, because a key id can never be registered again, even after the key is revoked.
+//! A request works only once, because a key id can never be registered again, even after the key is revoked.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -34,7 +35,7 @@ use crate::keys::{KeyError, SIGNATURE_LEN, SigningKey, VerifyingKey};
 
 /// The first line.
 pub const HEADER: &str = "dta key order v1";
-/// The maximum size of a key order file, in bytes.
+/// The maximum size of a key request file, in bytes.
 pub const LONGEST_KEY_ORDER: usize = 2_048;
 /// The longest time from `created` to `expires`: seven days.
 pub const LIFE_SECONDS: u64 = 7 * 86_400;
@@ -55,13 +56,13 @@ pub struct KeyOrder {
     pub not_before: Option<u64>,
     /// When the key stops being valid.
     pub not_after: Option<u64>,
-    /// When the order was made.
+    /// When the request was created.
     pub created: u64,
-    /// The deadline for carrying out the order.
+    /// The deadline for carrying out the request.
     pub expires: u64,
 }
 
-/// An order with the signature of one of the customer's keys.
+/// A key request with the signature of one of the customer's keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedKeyOrder {
     pub order: KeyOrder,
@@ -77,7 +78,7 @@ impl KeyOrder {
     pub fn parse(bytes: &[u8]) -> Result<Self, KeyOrderError> {
         let text = text(bytes)?;
         let order = Self::read(&mut text.lines())?;
-        // Each order has exactly one valid spelling.
+        // Each request has exactly one valid spelling.
         if order.to_text() != text {
             return Err(KeyOrderError::Form);
         }
@@ -109,7 +110,7 @@ impl KeyOrder {
         Sha256::digest(self.to_text()).into()
     }
 
-    /// Checks that the order may be carried out at `now`, in seconds since 1970.
+    /// Checks that the request may be carried out at `now`, in seconds since 1970.
     ///
     /// # Errors
     /// [`KeyOrderError::Expired`], [`KeyOrderError::Early`].
@@ -127,9 +128,11 @@ impl KeyOrder {
         if lines.next() != Some(HEADER) {
             return Err(KeyOrderError::Header);
         }
+
         let authority = value(lines, "authority")?
             .parse()
             .map_err(|_| KeyOrderError::Line("authority"))?;
+
         let customer = value(lines, "customer")?.to_owned();
         let allowed = |c: char| matches!(c, 'a'..='z' | '0'..='9' | '-');
         if !(1..=64).contains(&customer.len())
@@ -138,6 +141,7 @@ impl KeyOrder {
         {
             return Err(KeyOrderError::Line("customer"));
         }
+
         let keyid = value(lines, "keyid")?;
         let algorithm = value(lines, "alg")?;
         let key = VerifyingKey::from_hex(value(lines, "key")?)?;
@@ -147,10 +151,12 @@ impl KeyOrder {
         if key.algorithm().as_str() != algorithm {
             return Err(KeyOrderError::Line("alg"));
         }
+
         let roles = value(lines, "roles")?.split(',').map(str::parse);
         let roles: BTreeSet<Role> = roles
             .collect::<Result<_, _>>()
             .map_err(|_| KeyOrderError::Line("roles"))?;
+
         let not_before = optional_time(lines, "not-before")?;
         let not_after = optional_time(lines, "not-after")?;
         let created = time(value(lines, "created")?, "created")?;
@@ -159,6 +165,7 @@ impl KeyOrder {
             Some(1..=LIFE_SECONDS) => {}
             _ => return Err(KeyOrderError::Life),
         }
+
         Ok(Self {
             authority,
             customer,
@@ -173,7 +180,7 @@ impl KeyOrder {
 }
 
 impl SignedKeyOrder {
-    /// Signs an order with one of the customer's keys.
+    /// Signs a request with one of the customer's keys.
     ///
     /// # Errors
     /// If the cryptographic library fails.
@@ -193,10 +200,12 @@ impl SignedKeyOrder {
         let text = text(bytes)?;
         let mut lines = text.lines();
         let order = KeyOrder::read(&mut lines)?;
+
         let keyid = value(&mut lines, "signed-by")?.to_owned();
         let mut signature = [0; SIGNATURE_LEN];
         hex::decode_to_slice(value(&mut lines, "signature")?, &mut signature)
             .map_err(|_| KeyOrderError::Line("signature"))?;
+
         let signed = Self {
             order,
             keyid,
@@ -208,7 +217,7 @@ impl SignedKeyOrder {
         Ok(signed)
     }
 
-    /// The order and its signature as a file.
+    /// The request and its signature as a file.
     pub fn to_text(&self) -> String {
         let mut text = self.order.to_text();
         let signature = hex::encode(self.signature);
@@ -216,7 +225,7 @@ impl SignedKeyOrder {
         text
     }
 
-    /// Whether the order was signed with this key, and not changed since.
+    /// Whether the request was signed with this key, and not changed since.
     pub fn is_signed_by(&self, key: &VerifyingKey) -> bool {
         let signed = self.order.to_text();
         key.keyid() == self.keyid && key.verify(signed.as_bytes(), &self.signature).is_ok()
@@ -248,7 +257,7 @@ fn time(text: &str, name: &'static str) -> Result<u64, KeyOrderError> {
     text.parse().map_err(|_| KeyOrderError::Line(name))
 }
 
-/// The text is not a valid key order, or the order may not be carried out now.
+/// The text is not a valid key request, or the request may not be carried out now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyOrderError {

@@ -200,6 +200,7 @@ impl VerifyingKey {
         else {
             return Err(KeyError::Vkey("expected name+hash+base64"));
         };
+
         let bytes = STANDARD
             .decode(encoded)
             .map_err(|_| KeyError::Vkey("the third part is not base64"))?;
@@ -209,11 +210,13 @@ impl VerifyingKey {
         };
         let raw = raw.ok_or(KeyError::Vkey("expected an Ed25519 key: 01 and 32 bytes"))?;
         let key = Self::from_ed25519(raw)?;
+
         if name.is_empty() || hash != vkey_hash(name, &raw) {
             return Err(KeyError::Vkey(
                 "the hash does not match the name and the key",
             ));
         }
+
         Ok((name.to_owned(), key))
     }
 
@@ -226,6 +229,7 @@ impl VerifyingKey {
         if name.is_empty() || name.contains(|c: char| c.is_whitespace() || c == '+') {
             return None;
         }
+
         let encoded = STANDARD.encode([&[1][..], raw].concat());
         Some(format!("{name}+{}+{encoded}", vkey_hash(name, raw)))
     }
@@ -314,7 +318,7 @@ pub enum KeyForm {
 }
 
 impl KeyForm {
-    /// `FILE` stands for the key file.
+    /// What the user can do about this error. `FILE` stands for the key file.
     pub fn remedy(self) -> &'static str {
         match self {
             Self::Encrypted => "run `openssl pkey -in FILE -out FILE.plain`, then use the new file",
@@ -344,7 +348,7 @@ impl KeyForm {
 #[error("the signature does not match the key and message")]
 pub struct SignatureMismatch;
 
-/// The characters of a `keyid`.
+/// The length of a `keyid`, in characters.
 pub const KEYID_LEN: usize = 22;
 
 /// `SubjectPublicKeyInfo` of Ed25519 up to the 32 key bytes (RFC 8410 section 4).
@@ -388,15 +392,18 @@ fn vkey_hash(name: &str, raw: &[u8; 32]) -> String {
 
 fn encode_pem(der: &[u8], label: &str) -> Zeroizing<String> {
     let body = Zeroizing::new(STANDARD.encode(der));
+
     // Reserve the full size now: a growing string would leave copies of the key in memory.
     let mut pem = Zeroizing::new(String::with_capacity(body.len() * 2 + 128));
     pem.push_str("-----BEGIN ");
     pem.push_str(label);
     pem.push_str("-----\n");
+
     for start in (0..body.len()).step_by(64) {
         pem.push_str(&body[start..body.len().min(start + 64)]);
         pem.push('\n');
     }
+
     pem.push_str("-----END ");
     pem.push_str(label);
     pem.push_str("-----\n");
@@ -410,6 +417,7 @@ fn decode_pem(pem: &str, label: &'static str) -> Result<Zeroizing<Vec<u8>>, KeyE
         .strip_prefix(&format!("-----BEGIN {label}-----"))
         .and_then(|rest| rest.strip_suffix(&format!("-----END {label}-----")))
         .ok_or(KeyError::Pem { label })?;
+
     let mut compact = Zeroizing::new(String::with_capacity(body.len()));
     compact.extend(body.chars().filter(|c| !c.is_ascii_whitespace()));
     let der = STANDARD

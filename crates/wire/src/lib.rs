@@ -16,7 +16,8 @@
 //!
 //! Parsing is strict: any ambiguous input is malformed.
 //!
-//! The holder's page reads public keys and the API's fields. WebAssembly is built without all that signs or seals.
+//! The holder's page uses this crate to read public keys and the API's fields. Its WebAssembly build leaves out
+//! everything that signs or encrypts.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(not(unix), allow(dead_code, unused_imports))]

@@ -5,12 +5,12 @@ use zeroize::Zeroizing;
 
 use crate::keys::{KeyError, KeyForm, SigningKey, VerifyingKey};
 
-/// The second word of a `.pub` file, decoded.
+/// Parses the second word of a `.pub` file, after base64 decoding.
 pub(crate) fn public_key(bytes: &[u8]) -> Result<VerifyingKey, KeyError> {
     Fields(bytes).public_key()
 }
 
-/// The contents of an `OPENSSH PRIVATE KEY` block.
+/// Parses the contents of an `OPENSSH PRIVATE KEY` block.
 pub(crate) fn private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
     let mut file = Fields(
         bytes
@@ -27,22 +27,25 @@ pub(crate) fn private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
     if cipher != b"none" {
         return Err(KeyForm::EncryptedSsh.into());
     }
+
     let mut private = Fields(file.string()?);
     let (_check, _check_again, _public) =
         (private.number()?, private.number()?, private.public_key()?);
     let stored = private.string()?;
+
     let significant = match public {
         // The seed, followed by a copy of the public key.
         VerifyingKey::Ed25519(_) => stored.get(..32).ok_or(KeyForm::Damaged)?,
         // A signed integer of minimal length.
         VerifyingKey::EcdsaP256(_) => &stored[stored.len().saturating_sub(32)..],
     };
+
     let mut secret = Zeroizing::new([0; 32]);
     secret[32 - significant.len()..].copy_from_slice(significant);
     SigningKey::from_parts(&secret, &public)
 }
 
-/// The data types of RFC 4251, section 5.
+/// Reads the data types of RFC 4251, section 5.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {

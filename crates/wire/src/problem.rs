@@ -131,6 +131,7 @@ impl Problem {
         let Value::Object(mut members) = value else {
             return Err(NotAProblem("expected a JSON object".into()));
         };
+
         let Some(Value::String(uri)) = members.remove("type") else {
             return Err(NotAProblem("member `type` is missing".into()));
         };
@@ -143,6 +144,7 @@ impl Problem {
                 "member `status` must be {status} for {uri}"
             )));
         }
+
         let Some(Value::String(detail)) = members.remove("detail") else {
             return Err(NotAProblem("member `detail` is missing".into()));
         };

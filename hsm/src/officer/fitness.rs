@@ -23,6 +23,7 @@ impl Officer {
             Ok(info) => info,
             Err(error) => return fitness.fail(TOPIC, &error),
         };
+
         let mut lacks = Vec::new();
         if !fitness.keeps_data {
             lacks.push("it needs data objects".to_owned());
@@ -37,6 +38,7 @@ impl Officer {
                 .err()
                 .map(|error| error.to_string()),
         );
+
         if lacks.is_empty() {
             match so_pin.map(|(pin, last_try)| self.log_in(pin, last_try)?.try_duties()) {
                 None => fitness.note(
@@ -56,6 +58,7 @@ impl Officer {
                 Some(Err(error)) => fitness.fail(TOPIC, &error),
             }
         }
+
         for what in lacks {
             fitness.findings.push(Finding {
                 level: Level::Fail,

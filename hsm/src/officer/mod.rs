@@ -4,9 +4,9 @@
 //! process, separate from the one that serves the authority. They talk over a socket pair. One end is the child's
 //! standard input, and the child exits when the other end closes.
 //!
-//! Real HSMs erase themselves after a few wrong SO PINs. So this module uses the last try only if the caller explicitly
-//! accepts the risk. It never tries the same wrong PIN twice, repeats a request, or chooses a token by label alone. If
-//! a request is lost, the error says that the outcome is unknown.
+//! Real HSMs erase themselves after a few wrong SO PINs. So this module uses the last attempt only if the caller
+//! explicitly accepts the risk. It never tries the same wrong PIN twice, repeats a request, or chooses a token by label
+//! alone. If a request is lost, the error says that the outcome is unknown.
 
 mod fitness;
 mod protocol;
@@ -69,6 +69,7 @@ impl Officer {
             program: program.clone(),
             problem,
         };
+
         let (stream, theirs) = UnixStream::pair().map_err(|e| cannot(e.to_string()))?;
         command
             .env(ROLE_VARIABLE, ROLE)
@@ -78,6 +79,7 @@ impl Officer {
         let mut process = command.spawn().map_err(|e| cannot(e.to_string()))?;
         // `command` still holds the child's end of the socket.
         drop(command);
+
         match receive::<Reply>(&stream, Instant::now() + READY_WITHIN).map(|frame| frame.head) {
             Ok(Reply::Hello { .. }) => drain_errors(&mut process),
             Ok(Reply::Failed { error }) => {
@@ -92,6 +94,7 @@ impl Officer {
                 return Err(cannot(if said.is_empty() { silent() } else { said }));
             }
         }
+
         let mut officer = Self {
             process,
             stream,
@@ -109,7 +112,7 @@ impl Officer {
         self.process.id()
     }
 
-    /// What the token reports about its PINs. Needs no login and costs no try.
+    /// What the token reports about its PINs. Needs no login and costs no attempt.
     ///
     /// # Errors
     /// If the token cannot be reached.
@@ -139,7 +142,7 @@ impl Officer {
     /// Tries `pin` once. The login lasts until the session is dropped. To only check a PIN, drop the session at once.
     ///
     /// # Errors
-    /// [`HsmError::WrongSoPin`] costs one try. [`HsmError::SoFinalTry`], [`HsmError::SoPinLocked`],
+    /// [`HsmError::WrongSoPin`] costs one attempt. [`HsmError::SoFinalTry`], [`HsmError::SoPinLocked`],
     /// [`HsmError::OfficerUnsupported`] and [`HsmError::OfficerBlocked`] cost none. After [`HsmError::OfficerLost`],
     /// the cost is unknown.
     pub fn log_in(&mut self, pin: &Pin, last_try: LastTry) -> Result<OfficerSession<'_>, HsmError> {
@@ -172,6 +175,7 @@ impl Officer {
                 doing: doing.to_owned(),
             },
         };
+
         send(&self.stream, request, body, deadline).map_err(lost)?;
         let frame = receive::<Reply>(&self.stream, deadline).map_err(lost)?;
         match frame.head {

@@ -31,6 +31,7 @@ pub(crate) fn serve(config: &Config) -> Result<(), HsmError> {
             return Ok(());
         }
     };
+
     let server = env!("CARGO_PKG_VERSION").to_owned();
     let mut kept = say(&stream, &Reply::Hello { server }, &[]);
     while kept.is_ok() && wait_for_input(&stream) {
@@ -114,9 +115,11 @@ fn standard_input() -> Result<UnixStream, HsmError> {
         path: "/dev/stdin".into(),
         problem,
     };
+
     let input = std::io::stdin();
     let not_a_socket = |e| refuse(format!("is not a socket from a ceremony: {e}"));
     rustix::net::sockopt::socket_peercred(&input).map_err(not_a_socket)?;
+
     let fd = input
         .as_fd()
         .try_clone_to_owned()

@@ -63,6 +63,7 @@ impl Connections {
                 return;
             }
         };
+
         let this = Arc::clone(self);
         let spawned = std::thread::Builder::new()
             .name(format!("connection {number}"))
@@ -81,7 +82,7 @@ impl Connections {
     }
 
     /// Closes idle connections at once and lets requests in progress finish. Returns false if that takes longer than
-    /// `within`.
+    /// `timeout`.
     pub(super) fn drain(self: &Arc<Self>, within: Duration) -> bool {
         let mut live = self.live();
         live.stopping = true;
@@ -89,12 +90,14 @@ impl Connections {
             // Shut down reading only, so a request in progress still gets its reply.
             let _ = stream.shutdown(Direction::Read);
         }
+
         let waited = self
             .one_ended
             .wait_timeout_while(live, within, |l| !l.streams.is_empty());
         let (live, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let is_drained = live.streams.is_empty();
         drop(live);
+
         // The token's last owner closes its session. If that were an ending thread, the process could exit during the
         // call, and the library would crash.
         while is_drained && Arc::strong_count(self) > 1 {
@@ -110,12 +113,14 @@ impl Connections {
         if !self.allowed.contains(&uid) {
             return Err(HsmError::PeerNotAllowed { uid });
         }
+
         let mut live = self.live();
         if live.streams.len() >= MAX_CONNECTIONS {
             return Err(HsmError::Busy {
                 limit: MAX_CONNECTIONS,
             });
         }
+
         let handle = stream.try_clone().map_err(|e| HsmError::Protocol {
             problem: format!("out of resources: {e}"),
         })?;
@@ -130,6 +135,7 @@ impl Connections {
         let token = self.token.for_caller(stream);
         let server = env!("CARGO_PKG_VERSION").to_owned();
         let mut kept = say(stream, &Reply::Hello { server }, &[]);
+
         while kept.is_ok() && !self.live().stopping && protocol::wait_for_input(stream) {
             kept = match protocol::receive::<Request>(stream, Instant::now() + FRAME_WITHIN) {
                 Ok(Frame { head, body }) => {
@@ -146,6 +152,7 @@ impl Connections {
                 Err(broken) => Err(broken),
             };
         }
+
         if let Err(broken) = kept {
             tracing::debug!(?broken, "connection broke");
         }
@@ -179,6 +186,7 @@ fn answer(token: &Token<'_>, request: &Request, body: &Body) -> (Reply, Zeroizin
     let done = perform(token, request, body.as_bytes());
     let microseconds = begun.elapsed().as_micros();
     let doing = request.doing();
+
     match done {
         Ok(answer) => {
             tracing::debug!(doing, microseconds, "answered");
@@ -209,6 +217,7 @@ fn perform(
     request.check_body(body)?;
     let bare = |reply| Ok((reply, Zeroizing::default()));
     let bytes = |bytes: Zeroizing<Vec<u8>>| Ok((Reply::Bytes {}, bytes));
+
     match request {
         Request::TokenInfo {} => bare(Reply::Token {
             info: token.info()?,

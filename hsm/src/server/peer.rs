@@ -16,6 +16,7 @@ pub(super) fn user_of(stream: &UnixStream) -> io::Result<u32> {
         gid: u32::MAX,
     };
     let mut length = size_of::<libc::ucred>() as libc::socklen_t;
+
     // SAFETY: the descriptor is open while `stream` is borrowed, and the kernel writes at most `length` bytes to `peer`.
     let code = unsafe {
         libc::getsockopt(
@@ -26,6 +27,7 @@ pub(super) fn user_of(stream: &UnixStream) -> io::Result<u32> {
             &raw mut length,
         )
     };
+
     match code {
         0 => Ok(peer.uid),
         _ => Err(io::Error::last_os_error()),

@@ -42,6 +42,7 @@ pub(super) fn put(
     if earlier.is_empty() {
         refuse_taken_but(session, ObjectClass::DATA, label)?;
     }
+
     // If somebody created an object with the maximum version, the two tie until the old one is destroyed.
     let number = earlier
         .iter()
@@ -58,6 +59,7 @@ pub(super) fn put(
             false => Fault::from(error),
         }
     })?;
+
     if version(session, object)?.value != bytes {
         let problem = format!(
             "the data object {:?} reads back differently from what was written",
@@ -65,6 +67,7 @@ pub(super) fn put(
         );
         return Err(Fault::Lost { problem });
     }
+
     for version in earlier {
         session.destroy_object(version.object)?;
     }
@@ -113,6 +116,7 @@ pub(super) fn get(session: &Session, readers: Readers, label: &KeyLabel) -> Resu
             "ignoring a public object with this label, which anybody could create without a PIN"
         );
     }
+
     let newest = versions(session, readers, label)?
         .into_iter()
         .max_by_key(|version| version.number);
@@ -177,6 +181,7 @@ fn version(session: &Session, object: ObjectHandle) -> Result<Version, Fault> {
         number: 0,
         value: Vec::new(),
     };
+
     for attribute in session.get_attributes(object, &wanted)? {
         match attribute {
             Attribute::Application(name) => version.number = number_of(&name).unwrap_or(0),

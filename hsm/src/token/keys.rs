@@ -81,6 +81,7 @@ impl Template {
             Attribute::Token(true),
             Attribute::Modifiable(false),
         ]);
+
         template.retain(|attribute| match attribute {
             Attribute::Modifiable(_) | Attribute::SignRecover(_) | Attribute::Private(false) => {
                 matches!(self, Self::Full)
@@ -131,6 +132,7 @@ pub(super) fn generate_seal_key(login: &Login, label: &KeyLabel) -> Result<(), F
         Attribute::Sign(false),
         Attribute::Verify(false),
     ];
+
     let made = Template::try_each(&login.session, label, |template| {
         login.session.generate_key(
             &Mechanism::AesKeyGen,
@@ -162,6 +164,7 @@ pub(super) fn seal_key(login: &mut Login, label: &KeyLabel) -> Result<ObjectHand
     if let Some(key) = login.keys.seal.get(label) {
         return Ok(*key);
     }
+
     let key = find_one(&login.session, ObjectClass::SECRET_KEY, "seal key", label)?;
     check_seal_key(&login.session, key, label)?;
     login.keys.seal.insert(label.clone(), key);
@@ -178,6 +181,7 @@ pub(super) fn seal_key_exists(login: &Login, label: &KeyLabel) -> Result<bool, F
             return Ok(true);
         }
     }
+
     Ok(!find_all(session, ObjectClass::SECRET_KEY, label)?.is_empty())
 }
 
@@ -209,6 +213,7 @@ pub(super) fn labels_of(
             labels.extend(String::from_utf8_lossy(label).parse::<KeyLabel>());
         }
     }
+
     labels.truncate(MOST_LABELS);
     Ok(labels)
 }
@@ -218,6 +223,7 @@ pub(super) fn destroy(login: &mut Login, label: &KeyLabel) -> Result<usize, Faul
     login.keys.seal.remove(label);
     login.keys.node.remove(label);
     login.keys.rsa.remove(label);
+
     let mut destroyed = 0;
     for class in [
         ObjectClass::SECRET_KEY,
@@ -314,6 +320,7 @@ pub(super) fn check_flags(
         .filter_map(|attribute| Some((attribute.attribute_type(), flag(attribute)?)))
         .collect();
     let value = |name: &AttributeType| reported.get(name).copied();
+
     let mut problems = Vec::new();
     for name in expected.yes {
         problems.extend(differs(*name, value(name), true));
@@ -324,6 +331,7 @@ pub(super) fn check_flags(
     for name in expected.never {
         problems.extend(differs(*name, value(name).or(Some(false)), false));
     }
+
     if problems.is_empty() {
         return Ok(());
     }
@@ -339,6 +347,7 @@ pub(super) fn needs(login: &Login, mechanism: &str, error: Error) -> Fault {
     if !is_unsupported(&error) {
         return error.into();
     }
+
     HsmError::MechanismUnsupported {
         token: login.id.clone(),
         mechanism: mechanism.to_owned(),
@@ -348,6 +357,7 @@ pub(super) fn needs(login: &Login, mechanism: &str, error: Error) -> Fault {
 
 fn check_seal_key(session: &Session, key: ObjectHandle, label: &KeyLabel) -> Result<(), Fault> {
     check_flags(session, key, label, &SEAL_KEY)?;
+
     let attributes =
         session.get_attributes(key, &[AttributeType::KeyType, AttributeType::ValueLen])?;
     let is_aes = attributes.contains(&Attribute::KeyType(KeyType::AES));
@@ -355,6 +365,7 @@ fn check_seal_key(session: &Session, key: ObjectHandle, label: &KeyLabel) -> Res
     if is_aes && is_256 {
         return Ok(());
     }
+
     let problem = "it is not a 256-bit AES key".to_owned();
     Err(HsmError::UnsafeKey {
         label: label.to_string(),

@@ -1,9 +1,9 @@
 //! The user's login, and the rule that keeps it from locking the token.
 //!
-//! Tokens refuse a wrong PIN with all sorts of codes, and many do not report their count of tries. So a PIN that fails
-//! in `C_Login` is not offered again, whatever the code, unless the token shows that it spent no try. An operator
-//! allows another try by changing the PIN file or by restarting the process. No PIN is offered while only one try is
-//! left.
+//! Tokens refuse a wrong PIN with all sorts of codes, and many do not report their count of attempts. So a PIN that
+//! fails in `C_Login` is not offered again, whatever the code, unless the token shows that it spent no attempt. An
+//! operator allows another attempt by changing the PIN file or by restarting the process. No PIN is offered while only
+//! one attempt is left.
 //!
 //! A token with a PIN pad gets the PIN too, because an activated Luna accepts it. If that login fails, the error names
 //! the PIN pad.
@@ -31,14 +31,14 @@ pub(super) struct Offers {
     refused: Option<(PinMark, HsmError)>,
     /// `--spend-last-try` applies only to the first PIN.
     has_offered: bool,
-    /// The token has reported a wrong try. Until then, a clean count may only mean that it reports none.
+    /// The token has reported a wrong attempt. Until then, a clean count may only mean that it reports none.
     reports_tries: bool,
 }
 
 impl Offers {
     /// Offers `pin` once, unless it has failed before.
     ///
-    /// The file `note` exists during the call. A library that crashes or hangs on a wrong PIN leaves it behind, which
+    /// The file `marker` exists during the call. A library that crashes or hangs on a wrong PIN leaves it behind, which
     /// keeps the process that a supervisor starts next from offering that PIN.
     pub(super) fn log_in(
         &mut self,
@@ -102,6 +102,7 @@ impl Offers {
             }
             None => return Err(failure.into()),
         };
+
         self.refused = Some((pin.mark(), error.clone()));
         Err(error.into())
     }
@@ -119,7 +120,8 @@ impl Offers {
         }
     }
 
-    /// Whether a failed login cost no try, for an error code that does not say. The token's report afterwards decides.
+    /// Whether a failed login cost no attempt, for an error code that does not say. The token's report afterwards
+    /// decides.
     fn spent_no_try(&self, pin: &Pin, after: Option<PinState>) -> bool {
         match after {
             Some(tries) => self.reports_tries && tries == PinState::Normal,
@@ -129,7 +131,7 @@ impl Offers {
     }
 }
 
-/// Runs `call` while the file `note` exists. The note is only a precaution, so failing to write it stops nothing.
+/// Runs `call` while the file `marker` exists. The marker is only a precaution, so failing to write it stops nothing.
 fn noted_in<T>(note: Option<&Path>, call: impl FnOnce() -> T) -> T {
     let _ = note.map(File::create_new);
     let outcome = call();
@@ -164,7 +166,8 @@ impl Login {
         }
     }
 
-    /// In a logged-out session, a search succeeds but finds nothing, so a key would appear to be destroyed.
+    /// Whether the token has ended the login. In a logged-out session, a search succeeds but finds nothing, so a key
+    /// would appear to be destroyed.
     pub(super) fn has_ended(&self) -> bool {
         state_of(&self.session) != self.state
     }
@@ -222,6 +225,7 @@ pub(super) fn login_error(error: &Error, token: &TokenId, tries: PinState) -> Op
     let Error::Pkcs11(code, _) = error else {
         return None;
     };
+
     let token = token.clone();
     Some(match code {
         R::PinLocked => HsmError::PinLocked { token },

@@ -147,6 +147,7 @@ impl Token<'_> {
             keys::refuse_taken(&login.session, label)?;
             Ok(node_key_algs(&module.mechanisms(login.slot)?))
         })?;
+
         let create = |state: &mut State, algs: &[NodeKeyAlg]| {
             let generate = |login: &Login| nodekey::generate(login, label, algs);
             self.create(state, label, generate, nodekey::accept)
@@ -154,6 +155,7 @@ impl Token<'_> {
         let [NodeKeyAlg::Ed25519, NodeKeyAlg::EcdsaP256] = algs[..] else {
             return create(state, &algs);
         };
+
         // The key lasts as long as the D-TA, so one transient error must not decide its algorithm.
         for _ in 0..2 {
             match create(state, &algs[..1]) {
@@ -163,6 +165,7 @@ impl Token<'_> {
             // A failed signature may still be active in the session.
             state.start_over();
         }
+
         create(state, &algs[1..])
     }
 
@@ -253,6 +256,7 @@ impl Token<'_> {
                 limit: MAX_RANDOM_BYTES,
             });
         }
+
         self.with(Repeat::IfLost, |login, _| {
             let mut random = Zeroizing::new(vec![0; bytes]);
             login.session.generate_random_slice(&mut random)?;
@@ -296,6 +300,7 @@ impl Token<'_> {
         if found != T::default() || !was_logged_in {
             return Ok(found);
         }
+
         state.start_over();
         self.run(state, Repeat::IfLost, |login, _| work(login))
     }
@@ -337,6 +342,7 @@ impl Token<'_> {
     fn turn(&self) -> Result<Held<'_, State>, HsmError> {
         let state = self.shared.state.take(QUEUE_WITHIN);
         let state = state.ok_or_else(|| self.held_up())?;
+
         // Check while holding the token. The caller's successor, which starts later under the same exclusive lock, then
         // sees all of the caller's work. None of it runs afterwards.
         if self.caller.is_some_and(has_left) {
@@ -355,7 +361,7 @@ impl Token<'_> {
         }
     }
 
-    /// If `work` fails in an existing session, retries it in a new one as `repeat` allows.
+    /// If `work` fails in an existing session, retries it in a new one as `retry` allows.
     fn run<T>(
         &self,
         state: &mut State,
@@ -367,6 +373,7 @@ impl Token<'_> {
             tracing::info!("the token has ended the session");
             state.start_over();
         }
+
         let was_logged_in = state.login.is_some();
         let mut outcome = self.attempt(state, &work);
         let may_repeat = matches!(
@@ -377,6 +384,7 @@ impl Token<'_> {
                     Repeat::IfLostOrMissing
                 )
         );
+
         if was_logged_in && may_repeat {
             if let Err(lost) = outcome {
                 state.give_up(lost);
@@ -384,6 +392,7 @@ impl Token<'_> {
             state.start_over();
             outcome = self.attempt(state, &work);
         }
+
         let outcome = outcome.map_err(|fault| state.give_up(fault));
         // A refused PIN does not count as a missing token: a restarted process would try that PIN again.
         if state.login.is_some() || state.offers.holds_back() {
@@ -403,6 +412,7 @@ impl Token<'_> {
             offers,
             seen,
         } = state;
+
         let module = match module {
             Some(module) => module,
             None => module.insert(Module::load(&self.shared.config.module)?),
@@ -418,6 +428,7 @@ impl Token<'_> {
                 login.insert(made)
             }
         };
+
         work(login, module)
     }
 
@@ -428,6 +439,7 @@ impl Token<'_> {
         if offers.holds_back() {
             offers.refuse_again(&config.pin_file.read()?)?;
         }
+
         module.start()?;
         let token = module.find_token(&config.token_label, config.token_serial.as_deref())?;
         let (pin, note) = (config.pin_file.read()?, config.login_note());
@@ -448,6 +460,7 @@ impl State {
         if is_lost {
             tracing::warn!(%error, "lost the token session");
         }
+
         if is_lost || self.login.is_none() {
             self.start_over();
         }

@@ -30,6 +30,7 @@ impl Module {
                 path: path.to_path_buf(),
             });
         }
+
         let not_loadable = |problem: String| HsmError::ModuleNotLoadable {
             path: path.to_path_buf(),
             problem: problem.trim_end().to_owned(),
@@ -51,6 +52,7 @@ impl Module {
         if self.running {
             return Ok(());
         }
+
         let initialize = |flags| self.pkcs11.initialize(CInitializeArgs::new(flags));
         let started = match initialize(CInitializeFlags::empty()) {
             Err(Error::Pkcs11(RvError::CantLock | RvError::ArgumentsBad, _)) => {
@@ -58,6 +60,7 @@ impl Module {
             }
             started => started,
         };
+
         match started {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => {
                 self.running = true;
@@ -104,6 +107,7 @@ impl Module {
                 }
             }
         }
+
         // A token without a serial number takes the configured one.
         if let Some(serial) = serial
             && present.iter().all(|(_, id)| id.serial != serial)
@@ -115,6 +119,7 @@ impl Module {
                 serial.clone_into(&mut id.serial);
             }
         }
+
         let is_meant =
             |id: &TokenId| id.label == label && serial.is_none_or(|serial| serial == id.serial);
         let (mut meant, others): (Vec<_>, Vec<_>) =
@@ -169,10 +174,12 @@ impl Module {
             let problem = "its serial number could not be read at the login".to_owned();
             return Err(Fault::Lost { problem });
         }
+
         let known = self.pkcs11.get_mechanism_list(slot)?;
         let mut mechanisms: Vec<String> = known.iter().map(ToString::to_string).collect();
         mechanisms.sort();
         mechanisms.dedup();
+
         let TokenId { label, serial } = id.clone();
         Ok(TokenInfo {
             label,
@@ -213,6 +220,7 @@ impl Module {
 pub(super) fn node_key_algs(mechanisms: &[MechanismType]) -> Vec<NodeKeyAlg> {
     let has = |needed: [MechanismType; 2]| needed.iter().all(|m| mechanisms.contains(m));
     let mut algs = Vec::new();
+
     if has([
         MechanismType::ECC_EDWARDS_KEY_PAIR_GEN,
         MechanismType::EDDSA,

@@ -58,6 +58,7 @@ pub(super) fn generate(login: &Login, label: &KeyLabel, algs: &[NodeKeyAlg]) -> 
         }
         NodeKeyAlg::EcdsaP256 => vec![(Mechanism::EccKeyPairGen, P256_OID)],
     });
+
     for (mechanism, curve) in spellings {
         let public = [
             Attribute::EcParams(curve.to_vec()),
@@ -71,6 +72,7 @@ pub(super) fn generate(login: &Login, label: &KeyLabel, algs: &[NodeKeyAlg]) -> 
             Err(e) => return Err(e.into()),
         }
     }
+
     let mechanism = "CKM_EDDSA with Ed25519 or CKM_ECDSA with P-256".to_owned();
     Err(HsmError::MechanismUnsupported {
         token: login.id.clone(),
@@ -87,6 +89,7 @@ pub(super) fn find(login: &mut Login, label: &KeyLabel) -> Result<NodeKey, Fault
         alg,
         public_key: public_key(login, public, alg, label)?,
     };
+
     if !login.keys.node.contains_key(label) {
         refuse_deriving(login, label, private, &key)?;
         self_test(login, label, private, &key, SELF_TEST)?;
@@ -100,6 +103,7 @@ pub(super) fn find(login: &mut Login, label: &KeyLabel) -> Result<NodeKey, Fault
 pub(super) fn accept(login: &mut Login, label: &KeyLabel) -> Result<NodeKey, Fault> {
     let key = find(login, label)?;
     let (private, _) = private_key(login, label)?;
+
     let mut message = SELF_TEST.to_vec();
     message.resize(MAX_MESSAGE_BYTES, b'.');
     match self_test(login, label, private, &key, &message) {
@@ -127,9 +131,11 @@ fn private_key(login: &Login, label: &KeyLabel) -> Result<(ObjectHandle, NodeKey
     if let Some(checked) = login.keys.node.get(label) {
         return Ok(*checked);
     }
+
     let session = &login.session;
     let key = find_one(session, ObjectClass::PRIVATE_KEY, WHAT, label)?;
     check_flags(session, key, label, &NODE_KEY)?;
+
     let attributes =
         session.get_attributes(key, &[AttributeType::KeyType, AttributeType::EcParams])?;
     let is_on = |curve: &[u8]| attributes.contains(&Attribute::EcParams(curve.to_vec()));
@@ -140,6 +146,7 @@ fn private_key(login: &Login, label: &KeyLabel) -> Result<(ObjectHandle, NodeKey
     if attributes.contains(&Attribute::KeyType(KeyType::EC)) && is_on(P256_OID) {
         return Ok((key, NodeKeyAlg::EcdsaP256));
     }
+
     Err(unsafe_key(
         label,
         "it is neither an Ed25519 nor a P-256 key",
@@ -173,6 +180,7 @@ fn decode_point(encoded: &[u8], alg: NodeKeyAlg) -> Option<Vec<u8>> {
         NodeKeyAlg::Ed25519 => ED25519_KEY_BYTES,
         NodeKeyAlg::EcdsaP256 => P256_POINT_BYTES,
     };
+
     let octets = [0x04, u8::try_from(length).ok()?];
     let bits = [0x03, u8::try_from(length + 1).ok()?, 0x00];
     let point = match encoded {
@@ -181,6 +189,7 @@ fn decode_point(encoded: &[u8], alg: NodeKeyAlg) -> Option<Vec<u8>> {
             .strip_prefix(&octets)
             .or_else(|| encoded.strip_prefix(&bits))?,
     };
+
     let is_uncompressed = alg == NodeKeyAlg::Ed25519 || point.first() == Some(&0x04);
     (point.len() == length && is_uncompressed).then(|| point.to_vec())
 }
@@ -204,10 +213,12 @@ fn sign_with(
             )
         }
     };
+
     let signature = signed.map_err(|e| needs(login, mechanism, e))?;
     if signature.len() == SIGNATURE_BYTES {
         return Ok(signature);
     }
+
     let mechanism = format!("{mechanism} with a 64-byte signature");
     Err(HsmError::MechanismUnsupported {
         token: login.id.clone(),
@@ -230,12 +241,14 @@ fn refuse_deriving(
     if !reported.contains(&Attribute::Derive(true)) {
         return Ok(());
     }
+
     let with_itself = Ecdh1DeriveParams::new(EcKdf::null(), &key.public_key);
     let secret = [
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::GENERIC_SECRET),
         Attribute::Token(false),
     ];
+
     match session.derive_key(&Mechanism::Ecdh1Derive(with_itself), private, &secret) {
         Err(Error::Pkcs11(
             R::FunctionNotSupported | R::MechanismInvalid | R::KeyFunctionNotPermitted,
@@ -262,6 +275,7 @@ fn self_test(
         NodeKeyAlg::EcdsaP256 => UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &key.public_key)
             .verify(message, &signature),
     };
+
     verified.map_err(|_| unsafe_key(label, "its signature does not verify under its public key"))
 }
 

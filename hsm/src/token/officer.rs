@@ -20,7 +20,7 @@ pub(crate) struct OfficerToken {
     login: Option<OfficerLogin>,
     module: Module,
     config: Config,
-    /// The last SO PIN that may have cost a try.
+    /// The last SO PIN that may have cost an attempt.
     refused: Option<(PinMark, HsmError)>,
 }
 
@@ -71,6 +71,7 @@ impl OfficerToken {
         if let Some((_, error)) = self.refused.as_ref().filter(|(old, _)| *old == pin.mark()) {
             return Err(error.clone());
         }
+
         let session = self
             .slot(token)
             .and_then(|slot| Ok(self.module.library().open_rw_session(slot)?))
@@ -87,6 +88,7 @@ impl OfficerToken {
             }
             return Err(told);
         }
+
         self.login = Some(OfficerLogin {
             session,
             token: token.clone(),
@@ -109,10 +111,13 @@ impl OfficerToken {
             token,
             pin,
         } = self.logged_in()?;
+
         self.check_length(token, &new, "security officer's")?;
         session
             .set_pin(&pin.to_auth(), &new.to_auth())
             .map_err(|e| set_error(e, token, "security officer's"))?;
+
+        // Log in again, to confirm that the token has taken the new PIN.
         let again = session
             .logout()
             .and_then(|()| session.login(UserType::So, Some(&new.to_auth())));
@@ -121,6 +126,7 @@ impl OfficerToken {
             self.login = None;
             return Err(HsmError::SoPinUnsure { token, problem });
         }
+
         if let Some(login) = &mut self.login {
             login.pin = new;
         }
@@ -160,6 +166,7 @@ impl OfficerToken {
             pin,
         } = self.logged_in()?;
         let (token, label) = (token.clone(), KeyLabel::throw_away()?);
+
         let mut lacks = Vec::new();
         if let Err(fault) = data::try_one(session, Readers::Everybody, &label) {
             lacks.push(format!(
@@ -167,12 +174,14 @@ impl OfficerToken {
                 fault.into_error(None)
             ));
         }
+
         if let Err(error) = session.set_pin(&pin.to_auth(), &pin.to_auth()) {
             lacks.push(format!(
                 "the officer cannot change the SO PIN ({})",
                 answer(&error)
             ));
         }
+
         if let Err(error) = session.init_pin(&user_pin.to_auth()) {
             lacks.push(format!(
                 "the officer cannot reset the user PIN ({})",
@@ -191,6 +200,7 @@ impl OfficerToken {
                 "the user PIN does not work after the officer sets it ({error}); {now}"
             ));
         }
+
         Ok(lacks)
     }
 
@@ -216,6 +226,7 @@ impl OfficerToken {
             let slot = self.slot(token)?;
             let tries = self.module.pin_state(slot).unwrap_or(PinState::Normal);
             spare_last_try(tries, LastTry::Spare, token)?;
+
             let session = self.module.library().open_rw_session(slot)?;
             match session.login(UserType::User, Some(&pin.to_auth())) {
                 Ok(()) | Err(Error::Pkcs11(RvError::PinExpired, _)) => {
@@ -283,11 +294,13 @@ fn so_login_error(error: &Error, token: &TokenId, tries: Option<PinState>) -> Op
     let Error::Pkcs11(code, _) = error else {
         return None;
     };
+
     let token = token.clone();
     let refused = |token| match tries.unwrap_or(PinState::Normal) {
         PinState::Locked => HsmError::SoPinLocked { token },
         tries => HsmError::WrongSoPin { token, tries },
     };
+
     Some(match code {
         R::PinLocked => HsmError::SoPinLocked { token },
         R::PinIncorrect | R::PinInvalid | R::PinLenRange => refused(token),

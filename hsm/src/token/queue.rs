@@ -28,6 +28,7 @@ impl<T> Queue<T> {
             .returned
             .wait_timeout_while(place, within, |place| place.0.is_none());
         let value = waited.unwrap_or_else(PoisonError::into_inner).0.0.take()?;
+
         Some(Held {
             queue: self,
             value: Some(value),

@@ -19,6 +19,7 @@ pub(super) fn token_info(path: &Path, slot: Slot) -> Option<TokenInfo> {
     if unsafe { get_table(&raw mut table) } != CKR_OK {
         return None;
     }
+
     // SAFETY: the table is null, or valid and unchanged while `library` is loaded.
     let table = unsafe { table.as_ref() }?;
     let (start, ask, stop) = (
@@ -26,6 +27,7 @@ pub(super) fn token_info(path: &Path, slot: Slot) -> Option<TokenInfo> {
         table.C_GetTokenInfo?,
         table.C_Finalize?,
     );
+
     let mut info = CK_TOKEN_INFO::default();
     // SAFETY: `info` is valid to write and no reference to it is kept. The other two functions take a null pointer.
     let code = unsafe {

@@ -41,6 +41,7 @@ pub(super) fn generate(login: &Login, label: &KeyLabel) -> Result<(), Fault> {
         Attribute::Verify(false),
     ];
     let private = [Attribute::Decrypt(true), Attribute::Sign(false)];
+
     generate_pair(
         &login.session,
         label,
@@ -59,6 +60,7 @@ pub(super) fn public_key(login: &mut Login, label: &KeyLabel) -> Result<Vec<u8>,
         public,
         &[AttributeType::Modulus, AttributeType::PublicExponent],
     )?;
+
     encode(&parts).ok_or_else(|| {
         HsmError::unsafe_key(
             label.as_str(),
@@ -80,6 +82,7 @@ pub(super) fn open(
         OaepHash::Sha256 => "CKM_RSA_PKCS_OAEP with SHA-256",
         OaepHash::Sha1 => "CKM_RSA_PKCS_OAEP with SHA-1",
     };
+
     let secret = match decrypt(login, key, hash, ciphertext) {
         Ok(plaintext) => oaep::secret_in(&plaintext, aad),
         // The return code does not show whether the ciphertext or the token is at fault. Decrypting a test ciphertext
@@ -97,6 +100,7 @@ pub(super) fn open(
         }
         Err(error) => return Err(needs(login, mechanism, error)),
     };
+
     secret.ok_or_else(|| {
         HsmError::DoesNotOpen {
             label: label.to_string(),
@@ -117,6 +121,7 @@ fn decrypt(
     };
     let mechanism =
         Mechanism::RsaPkcsOaep(PkcsOaepParams::new(hash, mask, PkcsOaepSource::empty()));
+
     login
         .session
         .decrypt(&mechanism, key, ciphertext)
@@ -127,6 +132,7 @@ fn private_key(login: &mut Login, label: &KeyLabel) -> Result<ObjectHandle, Faul
     if let Some(key) = login.keys.rsa.get(label) {
         return Ok(*key);
     }
+
     let key = find_one(&login.session, ObjectClass::PRIVATE_KEY, WHAT, label)?;
     check_flags(&login.session, key, label, &PRIVATE_KEY)?;
     login.keys.rsa.insert(label.clone(), key);

@@ -63,6 +63,7 @@ pub(super) fn open(
     {
         return Err(does_not_open.into());
     }
+
     match decrypt(login, key, aad, sealed) {
         Ok(plaintext) => Ok(plaintext),
         Err(DecryptError::Data) => {
@@ -83,6 +84,7 @@ pub(super) fn check(login: &mut Login, label: &KeyLabel) -> Result<(), Fault> {
 pub(super) fn round_trip(login: &mut Login, key: ObjectHandle) -> Result<(), Fault> {
     let value = random::<32>()?;
     let sealed = encrypt(login, key, PROBE_AAD, value.as_ref())?;
+
     match decrypt(login, key, PROBE_AAD, &sealed) {
         Ok(opened) if opened.as_slice() == value.as_slice() => Ok(()),
         Ok(_) | Err(DecryptError::Data) => {
@@ -104,6 +106,7 @@ fn encrypt(
         call_in_parts(login)?;
         return encrypt(login, key, aad, plaintext);
     }
+
     // In FIPS mode, a token refuses an external IV. It expects zeros or an empty IV instead.
     for placeholder in [vec![0; IV_BYTES], Vec::new()] {
         if sealed.as_ref().is_err_and(is_unsupported) {
@@ -111,10 +114,12 @@ fn encrypt(
         }
     }
     let mut sealed = sealed.map_err(|e| needs(login, MECHANISM, e))?;
+
     let length = plaintext.len() + TAG_BYTES;
     if sealed.ciphertext.len() == length + APPENDED_IV_BYTES {
         sealed.iv = sealed.ciphertext.split_off(length);
     }
+
     let lacking = if sealed.ciphertext.len() != length {
         "a 16-byte tag at the end of the ciphertext"
     } else if sealed.iv.iter().all(|byte| *byte == 0) || sealed.iv == login.last_iv {
@@ -151,6 +156,7 @@ fn decrypt(
         }
         other => other,
     };
+
     opened.map_err(|e| match e {
         Error::Pkcs11(_, Function::Decrypt | Function::DecryptUpdate | Function::DecryptFinal) => {
             DecryptError::Data
@@ -168,6 +174,7 @@ fn call_encrypt(
 ) -> Result<Sealed, Error> {
     let mechanism = Mechanism::AesGcm(GcmParams::new(&mut iv, aad, TAG_BITS.into())?);
     let session = &login.session;
+
     let ciphertext = match login.gcm {
         GcmCalls::OneShot => session.encrypt(&mechanism, key, plaintext)?,
         GcmCalls::InParts => {
@@ -191,6 +198,7 @@ fn call_decrypt(
     let mut iv = sealed.iv.clone();
     let mechanism = Mechanism::AesGcm(GcmParams::new(&mut iv, aad, TAG_BITS.into())?);
     let session = &login.session;
+
     match login.gcm {
         GcmCalls::OneShot => session
             .decrypt(&mechanism, key, &sealed.ciphertext)
@@ -199,6 +207,7 @@ fn call_decrypt(
             session.decrypt_init(&mechanism, key)?;
             let first = Zeroizing::new(session.decrypt_update(&sealed.ciphertext)?);
             let last = Zeroizing::new(session.decrypt_final()?);
+
             let mut plaintext = Zeroizing::new(Vec::with_capacity(first.len() + last.len()));
             plaintext.extend_from_slice(&first);
             plaintext.extend_from_slice(&last);

@@ -1,11 +1,11 @@
-//! Collects a site's configuration from its machine.
+//! Collects an instance's configuration files for a backup.
 //!
-//! A login's backup is encrypted, and takes the whole directory. A D-TA's is not, so it takes only the files that a D-TA
-//! is known to need, the certificates that those name, and what the operator has listed.
+//! A login service's backup is encrypted, and takes the whole directory. A D-TA's is not, so it takes only the files
+//! that a D-TA is known to need, the certificates that those name, and what the operator has listed.
 //!
-//! A file that the configuration names outside the site's directory is taken as if it lay in `outside/` there, and the
-//! copy of the configuration names it so. A restore therefore writes nowhere else, except to the directories of the
-//! instances that configure a D-TA's further HSMs.
+//! If the configuration names a file outside the instance's directory, the backup stores it in `outside/` in that
+//! directory, and rewrites the path in its copy of the configuration. A restore therefore writes nowhere else, except
+//! to the directories of the instances that configure a D-TA's further HSMs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
@@ -38,7 +38,7 @@ use crate::hsms::{CurrentHsm, HsmService};
 use crate::registration::Request;
 use crate::steps;
 
-/// More files than this are no configuration.
+/// A directory with more files than this holds something other than configuration.
 const MOST_FILES: usize = 10_000;
 /// The endings of the keys that name certificates.
 const CERTIFICATE_KEYS: [&str; 2] = ["_cert", "_ca"];
@@ -61,16 +61,18 @@ const PLAIN_FILES: [&str; 7] = [
 const UNIT_FILES: [&str; 4] = ["hsm.env", "outbound.env", "follow.env", COPY_COMMAND];
 /// The files that a backup takes from the instance of a further HSM.
 const HSM_FILES: [&str; 4] = ["hsm.toml", "hsm.env", "softhsm2.conf", ADDED_FILES];
-/// The files that no list brings into a D-TA's backup.
+/// The files that a D-TA's backup never takes, even if the operator lists them.
 const SECRET_FILES: [&str; 3] = ["pin", "so-pin", "outbound.password"];
 
 impl Configuration {
-    /// Without its state's hash and time. Fails unless it has all that the site needs in order to start.
+    /// Collects the instance's configuration, and fails unless it has all that the instance needs to start. The caller
+    /// fills in the time and the state's hash.
     pub(super) fn of(site: &Site, kind: Kind) -> Result<Self> {
         let root = spelled_root(site, kind);
         let mut capture = Capture::new(&site.root, site.directory());
         capture.spelled = Site::at(&site.name, &root).directory();
         capture.is_public = kind == Kind::Dta;
+
         let (mut hsm_instances, mut hsm_serials) = (Vec::new(), BTreeMap::new());
         match kind {
             Kind::Dta => {
@@ -86,6 +88,7 @@ impl Configuration {
             }
             Kind::Login => capture.add_tree(&site.directory())?,
         }
+
         capture.expect(&needed_files(site, kind)?)?;
         capture.leave_out_the_rest(&site.directory());
 
@@ -132,12 +135,13 @@ impl Configuration {
         let mut capture = Capture::new(state_dir, seen.clone());
         capture.follows_links = false;
         capture.add_tree(&seen)?;
+
         self.seen = capture.files;
         Ok(())
     }
 }
 
-/// The site's root as the paths in its files spell it, which the caller may have spelled otherwise.
+/// The instance's root as its configuration files spell it. The command line may have spelled it differently.
 fn spelled_root(site: &Site, kind: Kind) -> PathBuf {
     let state_dir = site.path(kind.role(), "state_dir").unwrap_or_default();
     let mut roots = state_dir.ancestors().filter(|root| root.is_absolute());
@@ -176,7 +180,7 @@ fn instances_by_serial(site: &Site) -> BTreeMap<String, String> {
     hsms.into_iter().filter_map(entry).collect()
 }
 
-/// Those instances and the active HSM's, apart from `site` itself.
+/// The instances in `by_serial` and that of the active HSM, except the D-TA's own.
 fn other_hsm_instances(site: &Site, by_serial: &BTreeMap<String, String>) -> Vec<Site> {
     let active = site.active_hsm_instance().name;
     let names = BTreeSet::from_iter(by_serial.values().chain([&active]));
@@ -202,7 +206,7 @@ fn is_open_to_all(path: &Path) -> bool {
     path.metadata().is_ok_and(|found| found.mode() & 0o004 != 0)
 }
 
-/// Whether a command has left the file for the time that it runs.
+/// Whether the file exists only while a command runs.
 fn is_passing(path: &Path) -> bool {
     let name = name_of(path);
     name.starts_with('.') || name.ends_with(".new") || [FOUNDING, RESTORING].contains(&&*name)
@@ -220,6 +224,7 @@ pub(super) fn files_for_the_hsm(service: &HsmService) -> BTreeSet<PathBuf> {
                 .filter(|it| name_of(it).ends_with(".conf")),
         );
     }
+
     files.extend(added_files(site, |_| {}).unwrap_or_default());
     files.extend(named_by_variables(&site.etc("hsm.env")));
 
@@ -266,18 +271,19 @@ fn added_files(site: &Site, warn: impl Fn(&str)) -> Result<Vec<PathBuf>> {
             warn(&warning);
         }
     }
+
     Ok(added)
 }
 
 struct Capture<'a> {
-    /// What the paths of the entries count from.
+    /// The directory to which the entries' paths are relative.
     root: &'a Path,
     directory: PathBuf,
-    /// The directory as the paths in the site's files spell it.
+    /// `directory` as the instance's configuration files spell it.
     spelled: PathBuf,
     /// Whether the backup is not encrypted, and so must hold no secret.
     is_public: bool,
-    /// Not in a directory that a service can write to.
+    /// False in a directory that a service can write to.
     follows_links: bool,
     files: Vec<Entry>,
     left_out: Vec<Entry>,
@@ -310,6 +316,7 @@ impl<'a> Capture<'a> {
         let mut wanted = self.add_directory(&site.directory())?;
         wanted.retain(|file| file.is_file() && !is_passing(file) && is_of_a_dta(file));
         wanted.extend(added_files(site, |it| print_wrapped("warning: ", it))?);
+
         for file in wanted {
             self.add_file(&file, &file)?;
         }
@@ -325,10 +332,11 @@ impl<'a> Capture<'a> {
         let mut wanted = Vec::from(HSM_FILES.map(|name| instance.etc(name)));
         wanted.retain(|file| is_of_a_dta(file));
         wanted.extend(added_files(instance, |it| print_wrapped("warning: ", it))?);
+
         for file in wanted {
             self.add_file(&file, &file)?;
         }
-        // This notes a closed `hsm.env`.
+        // This lists `hsm.env` as left out if it is not world-readable.
         self.leave_out_the_rest(&instance.etc("hsm.env"));
 
         self.add_drop_ins(&instance.root.join(hsm_drop_ins(&instance.name)))
@@ -344,6 +352,7 @@ impl<'a> Capture<'a> {
                 }
             }
         }
+
         self.leave_out_the_rest(directory);
         Ok(())
     }
@@ -370,14 +379,16 @@ impl<'a> Capture<'a> {
         let Some(found) = self.look_at(directory).filter(Metadata::is_dir) else {
             return Ok(Vec::new());
         };
+
         directory
             .read_dir()
             .map_err(|error| unreadable(directory, &error))?;
+
         self.push(directory, directory, &found, Content::Directory)?;
         Ok(entries(directory))
     }
 
-    /// Adds a file, as if it lay at `place`. Returns whether the backup holds it.
+    /// Adds the file `source` under the path `destination`. Returns whether the backup holds it.
     fn add_file(&mut self, source: &Path, place: &Path) -> Result<bool> {
         if self
             .files
@@ -386,6 +397,7 @@ impl<'a> Capture<'a> {
         {
             return Ok(true);
         }
+
         let Some(found) = self.look_at(source).filter(Metadata::is_file) else {
             return Ok(false);
         };
@@ -398,7 +410,7 @@ impl<'a> Capture<'a> {
             Ok(bytes) => Zeroizing::new(bytes),
             // A verifier removes the checkpoints that it has had proved.
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
-            // A D-TA's nightly job is not root's. Only a service's configuration is worth its failure.
+            // A D-TA's nightly job does not run as root. Only an unreadable service configuration fails the backup.
             Err(error)
                 if error.kind() == ErrorKind::PermissionDenied
                     && self.is_public
@@ -409,6 +421,7 @@ impl<'a> Capture<'a> {
             }
             Err(error) => return Err(unreadable(source, &error)),
         };
+
         let text = base::text::decode(&bytes).unwrap_or_default();
         let has_a_key = || {
             text.contains("PRIVATE KEY") || Contents::parse(&bytes).is_ok_and(|it| it.has_a_key())
@@ -496,13 +509,14 @@ impl<'a> Capture<'a> {
         if !self.files.iter().any(|known| known.path.starts_with(place)) {
             return self.leave_out(path);
         }
+
         for inner in entries(path).iter().filter(|it| !is_passing(it)) {
             self.leave_out_the_rest(inner);
         }
     }
 
-    /// Adds the files that a table names, at any depth. Its relative paths count from `base`, and `has_moved` says that
-    /// they would not on the new machine.
+    /// Adds the files that a table names, at any depth. Its relative paths start from `base`. `has_moved` means that
+    /// the table's own file will be in another directory on the new machine.
     fn follow(&mut self, table: &mut dyn TableLike, base: &Path, has_moved: bool) -> Result {
         for (key, item) in table.iter_mut() {
             if let Some(tables) = item.as_array_of_tables_mut() {
@@ -542,6 +556,7 @@ impl<'a> Capture<'a> {
                 )
             }
         };
+
         let is_certificate = || {
             is_one_of(&CERTIFICATE_KEYS)
                 && read_certificates(Pem {
@@ -583,6 +598,7 @@ pub(super) fn name_of(path: &Path) -> String {
 fn entry(path: PathBuf, found: &Metadata, content: Content) -> Entry {
     let user = base::User::try_from(found.uid().to_string()).ok();
     let user = user.and_then(|user| user.account());
+
     Entry {
         path,
         from: None,

@@ -1,4 +1,4 @@
-//! Backs a site up after a change of keys, customers or holders, without being asked.
+//! Backs up an instance automatically after a change of keys, customers or holders.
 //!
 //! A command does so for its own change. A timer does so for all others: a customer's split, a key that a login's
 //! operator has replaced by hand, and the change of a command that was killed or may not write to the folder.
@@ -23,6 +23,7 @@ pub(super) fn after_a_command() {
     let Some(Touched { site, is_changed }) = touched() else {
         return;
     };
+
     let present = Present::of(&site, Kind::Dta);
     let is_due = match present.judge(Stamp::Made, &site.folder(Kind::Dta)) {
         Freshness::Current => false,
@@ -66,6 +67,7 @@ fn back_up_the_change(site: &Site) -> Result {
             folder.display()
         )));
     }
+
     add_set(site, Kind::Dta)?;
 
     let is_copying = copy::unit(site).is_some_and(|unit| is_root && start(&unit).is_ok());
@@ -98,12 +100,12 @@ pub fn catch_up(args: &SiteArgs) -> Result {
     }
 }
 
-/// Does not wait for the job, since a copy may take hours.
+/// Starts a unit without waiting for it, since an off-site copy may take hours.
 fn start(unit: &str) -> Result {
     crate::steps::systemctl(&["start", "--no-block", unit])
 }
 
-/// Such as `active`, `activating` or `failed`.
+/// The unit's state in systemd, such as `active`, `activating` or `failed`.
 pub(crate) fn unit_state(unit: &str) -> String {
     let said = Command::new("systemctl").args(["is-active", unit]).output();
     let said = said.map(|it| it.stdout).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A site's configuration as a backup holds it, and how it gets onto another machine.
+//! An instance's configuration as a backup stores it, and the rewriting of its paths for another machine.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -21,17 +21,17 @@ pub struct Configuration {
     pub(crate) name: String,
     /// The `--root` that the paths in its files begin with.
     pub(crate) root: PathBuf,
-    /// In Unix seconds.
+    /// When the backup was created, in Unix seconds.
     pub(crate) made: u64,
     /// SHA-256 of the state's file.
     pub(crate) backup: Hash,
-    /// The site's directory and its units' drop-ins, below the root. A directory comes before what it holds.
+    /// The instance's directory and its units' drop-ins, below the root. A directory comes before what it holds.
     pub(crate) files: Vec<Entry>,
     /// What a verifier has seen of its D-TAs, below its state directory.
     pub(crate) seen: Vec<Entry>,
     /// The files that a D-TA's backup must not hold.
     pub(crate) left_out: Vec<Entry>,
-    /// The site's units that were enabled.
+    /// The instance's units that were enabled.
     pub(crate) units: Vec<String>,
     /// The other instances that configure one of this D-TA's HSMs. `files` has those configurations too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -45,7 +45,7 @@ pub struct Configuration {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Entry {
     pub(crate) path: PathBuf,
-    /// Where it lay, if that was outside the site's directory.
+    /// The file's original path, if that was outside the instance's directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) from: Option<PathBuf>,
     pub(crate) user: String,
@@ -65,14 +65,14 @@ pub(crate) enum Content {
 
 /// The paths that differ on the new machine, as pairs of the old and the new.
 pub(crate) struct Moves {
-    /// Every path that begins with one of these texts moves.
+    /// Every path that begins with one of these prefixes is rewritten.
     pub(crate) prefixes: Vec<(String, String)>,
-    /// These paths move alone, without their neighbours.
+    /// These paths are rewritten only where they match exactly.
     pub(crate) whole: Vec<(String, String)>,
 }
 
 impl Configuration {
-    /// Refuses any path that is not the site's own.
+    /// Parses a backed-up configuration, and refuses any path that is not the instance's own.
     pub fn parse(json: &[u8]) -> Result<Self> {
         let read: Self = serde_json::from_slice(json).map_err(|error| {
             // The parser's own message might quote a secret.
@@ -81,9 +81,11 @@ impl Configuration {
                 "it is damaged, or of a later release (line {line}, column {column})"
             ))
         })?;
+
         for instance in std::iter::once(&read.name).chain(&read.hsm_instances) {
             name(instance).map_err(refused)?;
         }
+
         let is_plain = |path: &Path| {
             path.components()
                 .all(|part| matches!(part, Component::Normal(_)))
@@ -97,6 +99,7 @@ impl Configuration {
             let unit = directory.and_then(|name| name.strip_suffix(".d"));
             unit.is_some_and(|unit| is_unit_of(unit, &read.name) || is_unit_of(unit, ""))
         };
+
         let own = Path::new("etc/dta").join(&read.name);
         let is_of_an_hsm = |path: &Path| {
             let mut instances = read.hsm_instances.iter();
@@ -105,6 +108,7 @@ impl Configuration {
         let is_own = |path: &Path| {
             is_plain(path) && (path.starts_with(&own) || is_drop_in(path) || is_of_an_hsm(path))
         };
+
         let foreign = (read.files.iter().find(|one| !is_own(&one.path)))
             .or((read.seen.iter())
                 .find(|one| !is_plain(&one.path) || !one.path.starts_with("seen")))
@@ -112,6 +116,7 @@ impl Configuration {
             .or((read.units.iter())
                 .find(|unit| !is_unit_of(unit, &read.name))
                 .cloned());
+
         match foreign {
             Some(foreign) => Err(refused(format!(
                 "it names {foreign:?}, which is not this site's"
@@ -149,12 +154,13 @@ impl Configuration {
     }
 
     pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
-        // With room for all escapes, so that growing leaves no copy of a secret.
+        // Reserve room for all escapes, so that no reallocation leaves a copy of a secret.
         let length = |one: &Entry| {
             2_048 + 6 * one.content.text().map_or(0, str::len) + one.content.hex().len()
         };
         let all = self.files.iter().chain(&self.seen).chain(&self.left_out);
         let mut json = Zeroizing::new(Vec::with_capacity(8_192 + all.map(length).sum::<usize>()));
+
         serde_json::to_writer_pretty(&mut *json, self).expect("its paths are text");
         json.push(b'\n');
         json
@@ -167,7 +173,7 @@ impl Configuration {
         settings::texts(&settings::document(file.content.text()?).ok()?, key).pop()
     }
 
-    /// What changes if the site comes back below `root`.
+    /// The paths that change if the instance is restored below `root`.
     pub(crate) fn moves_to(&self, root: &Path) -> Moves {
         let shown = |root: &Path, place| root.join(place).display().to_string();
         Moves {
@@ -178,12 +184,13 @@ impl Configuration {
         }
     }
 
-    /// Like [`Self::moves_to`], for a `site` that may share its machine with the original. A state directory or a socket
-    /// in an unusual place goes to the usual one, below the new root.
+    /// Like [`Self::moves_to`], for an instance that may share its machine with the original. A state directory or a
+    /// socket in an unusual place goes to the usual one, below the new root.
     pub(crate) fn moves_into(&self, site: &Site) -> Moves {
         let role = self.kind.role();
         let sockets = site.sockets(self.kind);
         let mut moves = self.moves_to(&site.root);
+
         for (role, key, usual) in [
             (role, "state_dir", site.usual_state(self.kind)),
             (role, "operator_socket", sockets.join("operator.sock")),
@@ -199,6 +206,7 @@ impl Configuration {
                 moves.whole.push((old, usual.display().to_string()));
             }
         }
+
         moves
     }
 }
@@ -246,6 +254,7 @@ impl Moves {
         let mut moved = Zeroizing::new(String::with_capacity(text.len()));
         let mut rest = text;
         let is_boundary = |it: char| it.is_whitespace() || "\"'=".contains(it);
+
         while let Some(next) = rest.chars().next() {
             let begins = moved.chars().next_back().is_none_or(is_boundary);
             let whole = self.whole.iter().filter(|(old, _)| {
@@ -255,6 +264,7 @@ impl Moves {
             let fitting = whole
                 .chain(&self.prefixes)
                 .find(|(old, _)| begins && !old.is_empty() && rest.starts_with(old));
+
             match fitting {
                 Some((old, new)) => {
                     moved.push_str(new);
@@ -266,6 +276,7 @@ impl Moves {
                 }
             }
         }
+
         moved
     }
 }

@@ -1,4 +1,4 @@
-//! The copy of the backup folder off the machine. The site's own program makes it, in the package's unit.
+//! The off-site copy of the backup folder. The operator's own program creates it, run by the package's unit.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
@@ -20,7 +20,7 @@ use server_support::backups::{LONGEST_STAMP, Stamp, Stamped};
 use super::capture::{name_of, real};
 use super::{Set, kept, with_folder};
 
-/// A second, and the tick by which the kernel's clock for files lags.
+/// One second, plus the tick by which the kernel's clock for files lags.
 const SECOND_OF_FILES: Duration = Duration::from_millis(1_020);
 /// The `statfs` types of tmpfs, ramfs and hugetlbfs.
 const IN_MEMORY: [u32; 3] = [0x0102_1994, 0x8584_58f6, 0x9584_58f6];
@@ -117,6 +117,7 @@ fn check_medium(destination: &Path) -> Result<bool> {
         );
         print_complaint("warning: ", &warning);
     }
+
     Ok(is_local_disk)
 }
 
@@ -143,6 +144,7 @@ fn expect_no_later_backup(site: &Site, kind: Kind, destination: &Path) -> Result
                 "{} has the later backup {theirs}, which this machine lacks",
                 copy.display()
             );
+
             let copy = shell_word(&copy);
             let restore = match kind {
                 Kind::Dta => format!(
@@ -157,17 +159,19 @@ fn expect_no_later_backup(site: &Site, kind: Kind, destination: &Path) -> Result
                     site.root_flag()
                 ),
             };
+
             return Err(refused(what).remedy_is(format!(
                 "if this machine has gone back to a snapshot, stop the site and run {restore}. If only its backup folder \
                  was lost, rename that copy, and copy again"
             )));
         }
     }
+
     Ok(())
 }
 
-/// Whether a machine's folder has gone back to before this backup of its copy. The folder's later backups then lack that
-/// backup's keys too.
+/// Whether the machine's folder was rolled back to before `backup`, which the off-site copy has. The folder's later
+/// backups then lack that backup's keys too.
 pub(crate) fn has_forgotten(folder: &Path, backup: &str) -> bool {
     // The names of backups sort by time.
     let is_later = stamped_name(Stamp::Copied, folder).is_none_or(|ours| backup > ours.as_str());
@@ -208,6 +212,7 @@ fn stamp_the_copy(site: &Site, kind: Kind, began_with: Option<&Path>) -> Result 
             Privacy::Public,
         )?)
     })?;
+
     output::print(&serde_json::json!({ "copied": unix_seconds() }), |_| {})
 }
 
@@ -219,20 +224,22 @@ pub(super) fn wait_for_a_new_second(folder: &Path) {
     let Ok(stamp) = Stamp::Made.path(folder).metadata() else {
         return;
     };
+
     let second = UNIX_EPOCH + Duration::from_secs(stamp.mtime().try_into().unwrap_or(0));
     if let Ok(passed) = SystemTime::now().duration_since(second) {
         std::thread::sleep(SECOND_OF_FILES.saturating_sub(passed));
     }
 }
 
-/// The unit that copies this site's folder, if there is one.
+/// The unit that copies this instance's folder, if there is one.
 ///
-/// A site below `--root` never has one. It may be a restore for practice, whose program would write to the real copy.
+/// An instance below `--root` never has one. It may be a practice restore, whose program would write to the real
+/// off-site backup.
 pub(crate) fn unit(site: &Site) -> Option<String> {
     (site.has_systemd() && site.etc(COPY_COMMAND).exists()).then(|| site.unit("copy"))
 }
 
-/// Whether anything copies this site's folder, be it a job of the operator's own.
+/// Whether anything copies this instance's folder, including a job of the operator's own.
 pub(crate) fn is_set_up(site: &Site, kind: Kind) -> bool {
     site.etc(COPY_COMMAND).exists() || Stamp::Copied.path(&site.folder(kind)).exists()
 }
@@ -250,7 +257,7 @@ pub(crate) fn remedy(site: &Site, kind: Kind) -> String {
     }
 }
 
-/// What is wrong with the site's program, as the end of a sentence about it.
+/// What is wrong with the operator's copy program, as the end of a sentence about it.
 pub(crate) fn flaw(site: &Site) -> Option<&'static str> {
     flaw_of(&files::read_text(&site.etc(COPY_COMMAND), LONGEST_FILE).ok()?)
 }

@@ -1,6 +1,7 @@
-//! Whether the backup folder and its copy have the site's last change of keys, customers or holders.
+//! Whether the backup folder and the off-site backup have the instance's last change of keys, customers or holders.
 //!
-//! Fingerprints decide that, and no clock. The site has one, and each stamp has that of the backup which it vouches for.
+//! State digests decide that, never a clock: the instance's digest is compared with the one that a stamp records for
+//! its backup.
 
 use std::path::Path;
 
@@ -19,16 +20,16 @@ use super::Set;
 pub(crate) enum Freshness {
     Current,
     Outdated,
-    /// The stamp or the site has no fingerprint.
+    /// The stamp or the instance has no state digest.
     Unknown,
 }
 
-/// What a site has now.
+/// An instance's current state, with which its backups are compared.
 #[derive(Clone, Default)]
 pub(crate) struct Present {
-    /// `None` for an authority of release 0.5.0, and for a site that the caller cannot ask.
+    /// `None` for an authority of release 0.5.0, and for an instance that the caller cannot ask.
     pub(crate) fingerprint: Option<Hash>,
-    /// The manifests of an authority that has no fingerprint.
+    /// The manifests of an authority that reports no state digest.
     chain: Option<ManifestChain>,
     /// A sealed D-TA makes no backup.
     pub(crate) is_sealed: bool,
@@ -46,6 +47,7 @@ impl Present {
     fn of_dta(site: &Site) -> Option<Self> {
         let socket = SocketArgs::at(site.operator_socket());
         let status = socket.status().ok()?;
+
         Some(Self {
             fingerprint: status.fingerprint,
             chain: match status.fingerprint {
@@ -78,6 +80,7 @@ impl Present {
         let Some(backup) = set.and_then(|set| read_backup(&set.state()).ok()) else {
             return Freshness::Unknown;
         };
+
         match (self.fingerprint, &self.chain) {
             (Some(present), _) if present == backup.fingerprint() => Freshness::Current,
             (Some(_), _) => Freshness::Outdated,

@@ -1,4 +1,5 @@
-//! What a restore needs beside the backup folder, and the operator's word that a copy of it lies elsewhere.
+//! What a restore needs besides the backup folder, and the operator's record that a copy of each item is kept
+//! elsewhere.
 //!
 //! The folder takes none of these things, because its copies are kept for years. Dismissed holders would find their
 //! destroyed seal key there, beside the state that it opens.
@@ -64,7 +65,8 @@ pub(crate) struct KeepList {
 }
 
 impl KeepList {
-    /// Goes by the last backup's manifest if the authority does not answer. `None` if there is no backup either.
+    /// Builds the list. Uses the last backup's manifest if the authority does not answer, and returns `None` if there
+    /// is no backup either.
     pub(crate) fn of(site: &Site) -> Option<Self> {
         let folder = site.folder(Kind::Dta);
         let socket = SocketArgs::at(site.operator_socket());
@@ -151,6 +153,7 @@ fn items(site: &Site, manifest: &Manifest, hsms: &[CurrentHsm]) -> Vec<Item> {
             });
         }
     }
+
     items
 }
 
@@ -187,6 +190,7 @@ fn seal_key_and_pin(manifest: &Manifest, hsm: &CurrentHsm, suffix: &str) -> [Ite
             Need::Never
         },
     };
+
     let pin = Item {
         name: format!("pin{suffix}"),
         what: match &pin_file {
@@ -196,6 +200,7 @@ fn seal_key_and_pin(manifest: &Manifest, hsm: &CurrentHsm, suffix: &str) -> [Ite
         version: pin_version,
         need: Need::WithoutDomainSet,
     };
+
     [seal_key, pin]
 }
 
@@ -227,7 +232,7 @@ fn version_of(file: Option<&Path>) -> String {
     }
 }
 
-/// Lines are only compared. A damaged one matches no item, so the doctor asks again.
+/// Reads the lines of the record. They are only compared: a damaged one matches no item, so the doctor asks again.
 fn read_record(folder: &Path) -> BTreeSet<String> {
     let text = files::read_text(&folder.join(RECORD), LONGEST_FILE).unwrap_or_default();
     text.lines().map(str::to_owned).collect()
@@ -258,6 +263,7 @@ pub(super) fn record(site: &Site, names: &[String]) -> Result {
         failed("cannot tell what this D-TA needs: its authority does not answer, and no backup can be read")
             .remedy_is("start the authority, and run this as root")
     })?;
+
     let known = Vec::from_iter(list.items.iter().map(|item| item.name.as_str()));
     if let Some(unknown) = names.iter().find(|name| !known.contains(&name.as_str())) {
         let what = format!("{unknown:?} is not on the list of what to keep; nothing was recorded");
@@ -326,6 +332,7 @@ pub(crate) fn say_what_to_keep(site: &Site, kind: Kind) {
         let (what, remedy) = warning_of_no_backup(hsm);
         print_wrapped("warning: ", &format!("{what}. So {remedy}."));
     }
+
     if !missing.is_empty() {
         print_wrapped(
             "",

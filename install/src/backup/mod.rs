@@ -1,7 +1,7 @@
 //! The backup folder: all that a D-TA or a login needs to come back on an empty machine.
 //!
-//! `docs/specification/state.md` lists its files. Each backup is a set of two: the state, and then the configuration, which
-//! names the state by its hash. So a set that has its configuration is complete.
+//! `docs/specification/state.md` lists its files. Each backup is a set of two files: the state, and then the
+//! configuration, which names the state by its hash. So a set that has its configuration is complete.
 
 mod capture;
 mod catch_up;
@@ -50,7 +50,7 @@ pub(crate) use self::set::Set;
 use self::set::dated;
 use crate::steps;
 
-/// In the folder, and in a D-TA's directory.
+/// The file with the log's verifier key, both in the backup folder and in a D-TA's directory.
 pub(crate) const VKEY: &str = "authority.vkey";
 /// In a D-TA's folder: the copy of its log. The archive of closed shards is in [`AUDIT_DIR`].
 const LOG: &str = "log";
@@ -58,7 +58,7 @@ const LOG: &str = "log";
 pub(crate) const OLD_LOGS: &str = "old-logs";
 pub(crate) const LONGEST_CONFIGURATION: u64 = 256 << 20;
 
-/// The site that the command line means, if it is one that has a backup folder.
+/// Finds the instance that the command line names, and fails if it has no backup folder.
 fn with_folder(args: &SiteArgs) -> Result<(Site, Kind)> {
     let (site, kind) = args.find_any()?;
     if !site.is_named() {
@@ -68,6 +68,7 @@ fn with_folder(args: &SiteArgs) -> Result<(Site, Kind)> {
         ))
         .remedy_is("write its state to a file with --out"));
     }
+
     cli_support::files::use_usual_umask();
     Ok((site, kind))
 }
@@ -90,6 +91,7 @@ pub fn folder(args: &SiteArgs, recovery_key: Option<&Path>) -> Result {
             &serde_json::json!({ "folder": site.folder(kind), "backup": set.state(), "left_out": left_out }),
         );
     }
+
     say_what_is_left_out(&site, kind, &left_out);
     if recovery_key.is_some() {
         say_what_to_keep(&site, kind);
@@ -126,7 +128,7 @@ pub(crate) fn hash_of(file: &Path) -> Result<Hash> {
 /// A backup that has just been made.
 pub(crate) struct Made {
     set: Set,
-    /// The site's files that the backup does not hold.
+    /// The instance's files that the backup does not hold.
     left_out: Vec<PathBuf>,
 }
 
@@ -134,7 +136,7 @@ pub(crate) struct Made {
 pub(crate) fn make(site: &Site, kind: Kind) -> Result<Made> {
     let made = add_set(site, kind)?;
 
-    // The timer's job is not root's, and its unit starts the copy.
+    // The timer's job does not run as root, and its own unit starts the off-site copy.
     if let Some(unit) = copy::unit(site).filter(|_| geteuid().is_root())
         && steps::systemctl(&["start", &unit]).is_err()
     {
@@ -173,10 +175,12 @@ fn add_set(site: &Site, kind: Kind) -> Result<Made> {
             Some(login) => write_login(login, &set, configuration),
             None => write_dta(site, &set, configuration),
         };
+
         if let Some((_, copiers)) = site.account(COPIER).unwrap_or_default() {
             let_group_read(&real_folder, copiers);
         }
         written?;
+
         Set::drop_old(&folder);
         Ok(set)
     })?;
@@ -192,6 +196,7 @@ fn add_set(site: &Site, kind: Kind) -> Result<Made> {
         );
         print_wrapped("warning: ", &warning);
     }
+
     Ok(Made { set, left_out })
 }
 
@@ -222,6 +227,7 @@ fn write_dta(site: &Site, set: &Set, configuration: Result<Configuration>) -> Re
         key.to_file().as_bytes(),
         Privacy::Public,
     )?;
+
     stamp(set, backup.fingerprint())
 }
 
@@ -261,12 +267,13 @@ fn write_login(login: LoginKeys, set: &Set, configuration: Result<Configuration>
 fn checked_json(mut configuration: Configuration, set: &Set) -> Result<Zeroizing<Vec<u8>>> {
     configuration.backup = hash_of(&set.state())?;
     configuration.made = unix_seconds();
+
     let json = configuration.to_json();
     Configuration::parse(&json).context("a restore would refuse this backup's configuration")?;
     Ok(json)
 }
 
-/// The last step of a backup.
+/// Records the set as the folder's latest backup. This is the last step of a backup.
 fn stamp(set: &Set, fingerprint: Hash) -> Result {
     let state = set.state();
     let stamped = Stamped {
@@ -274,6 +281,7 @@ fn stamp(set: &Set, fingerprint: Hash) -> Result {
         fingerprint,
         sha256: set.hashes()?,
     };
+
     let stamp = Stamp::Made.path(raw::directory(&state));
     Ok(files::replace(
         &stamp,
@@ -282,7 +290,7 @@ fn stamp(set: &Set, fingerprint: Hash) -> Result {
     )?)
 }
 
-/// Whether the folder's last backup has the site's present keys.
+/// Whether the folder's last backup has the instance's current keys.
 pub(crate) fn is_current(site: &Site, kind: Kind) -> bool {
     Present::of(site, kind).judge(Stamp::Made, &site.folder(kind)) == Freshness::Current
 }
@@ -308,9 +316,12 @@ fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
             .map_err(at(to)),
         false => Ok(()),
     };
+
+    // Clean up after an interrupted run.
     rename(&earlier, &copy)?;
     remove(&displaced)?;
     remove(&draft)?;
+
     let mirrored = auditor::mirror(log, key, &copy, &draft).map_err(|error| {
         let _ = remove(&draft);
         let remedy = error.remedy();
@@ -318,6 +329,7 @@ fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
             .because(error)
             .with_remedy(remedy)
     })?;
+
     if mirrored == Mirrored::Departed {
         let old = folder
             .join(OLD_LOGS)
@@ -326,27 +338,32 @@ fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
         for name in [AUDIT_DIR, VKEY, LOG] {
             rename(&folder.join(name), &old.join(name))?;
         }
+
         let note = format!(
             "the log does not continue its earlier copy, which is kept in {}.",
             old.display()
         );
         print_wrapped("note: ", &note);
     }
+
     rename(&copy, &displaced)?;
     rename(&draft, &copy)?;
     remove(&displaced)
 }
 
-/// A file of another owner stays as it is, and the copy then fails with its name.
+/// Lets `group` read everything at or below `path`. A file of another owner is left unchanged, and the off-site copy
+/// then fails and names that file.
 fn let_group_read(path: &Path, group: u32) {
     let Some(found) = path.symlink_metadata().ok().filter(|it| !it.is_symlink()) else {
         return;
     };
+
     let mode = found.mode() & 0o777 | if found.is_dir() { 0o050 } else { 0o040 };
     if (found.gid(), found.mode() & 0o777) != (group, mode) {
         let _ = lchown(path, None, Some(group))
             .and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)));
     }
+
     entries(path)
         .iter()
         .for_each(|entry| let_group_read(entry, group));
@@ -356,6 +373,7 @@ fn say_what_is_left_out(site: &Site, kind: Kind, left_out: &[PathBuf]) {
     if left_out.is_empty() {
         return;
     }
+
     let directory = site.directory();
     let names = left_out
         .iter()
@@ -370,5 +388,6 @@ fn say_what_is_left_out(site: &Site, kind: Kind, left_out: &[PathBuf]) {
             site.etc(ADDED_FILES).display()
         );
     }
+
     print_wrapped("note: ", &note);
 }

@@ -1,7 +1,7 @@
-//! A login's recovery key: an X25519 key of age, whose secret half leaves the machine.
+//! A login service's recovery key: an X25519 key of age, whose secret half is taken off the machine.
 //!
-//! The public half is in a file that only root reads, and is in no folder in the clear. So whoever can write to a copy of
-//! the folder still cannot make a configuration that the key opens.
+//! The public half is in a file that only root reads, and no backup folder has it in the clear. So an attacker who can
+//! write to the off-site backup still cannot forge a configuration that the key decrypts.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
@@ -20,7 +20,7 @@ use cli_support::{Kind, Site};
 use server_support::backups::Stamp;
 use zeroize::Zeroizing;
 
-/// In the login's directory.
+/// The file with the public half, in the login service's directory.
 const PUBLIC_HALF: &str = "recovery.pub";
 /// The comment in that file which says where the secret half was written.
 const WRITTEN_TO: &str = "# The secret half was written to ";
@@ -45,9 +45,11 @@ pub(crate) fn command(site: &Site) -> String {
     )
 }
 
-/// Has later backups encrypted to the key in `source`. A file that does not exist gets a new key.
+/// Sets the key in `source` as the one to which later backups are encrypted. Generates a new key if that file does not
+/// exist.
 pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
     refuse_as_argument(source)?;
+
     let mut remark = String::new();
     if !is_stream(source) {
         let file = std::path::absolute(source).map_err(failed)?;
@@ -61,6 +63,7 @@ pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
                 ),
             );
         }
+
         if !file.exists() {
             // A new key under the old name would take the place of the one that opens the earlier backups.
             if is_in_use(site, &file)? {
@@ -84,6 +87,7 @@ pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
         }
         _ => {}
     }
+
     let text = format!("{remark}{public}\n");
     Ok(files::replace(
         &site.etc(PUBLIC_HALF),
@@ -92,13 +96,14 @@ pub(crate) fn adopt(site: &Site, source: &Path) -> Result {
     )?)
 }
 
-/// Has later backups encrypted to the key that another machine of the login has, if both have one. `first` is a copy of
-/// that machine's directory.
+/// Takes over the recovery key of another machine of this login service, if both machines have one. `first` is a copy
+/// of that machine's directory.
 pub(crate) fn follow(site: &Site, first: &Path) -> Result {
     let theirs = first.join(PUBLIC_HALF);
     if !is_adopted(site) || !theirs.exists() {
         return Ok(());
     }
+
     let text = files::read(&theirs, LONGEST_FILE)?;
     Ok(files::replace(
         &site.etc(PUBLIC_HALF),
@@ -107,7 +112,8 @@ pub(crate) fn follow(site: &Site, first: &Path) -> Result {
     )?)
 }
 
-/// The fingerprint cannot cover this key, because the verifier may not read it.
+/// Marks the last backup and its off-site copy as outdated. The state digest cannot cover the recovery key, because the
+/// verifier may not read it.
 fn outdate_the_stamps(site: &Site) -> Result {
     let folder = site.folder(Kind::Login);
     site.as_user(Kind::Login.user(), || {
@@ -159,7 +165,7 @@ pub(crate) fn written_to(site: &Site) -> Option<PathBuf> {
         .map(PathBuf::from)
 }
 
-/// Whether the key in use lies where it was written. After a restore, another file may have that path.
+/// The file of the key in use, if it is still where it was written. After a restore, another file may have that path.
 pub(crate) fn left_behind(site: &Site) -> Option<PathBuf> {
     written_to(site).filter(|file| file.exists() && is_in_use(site, file).unwrap_or(false))
 }
@@ -170,6 +176,7 @@ pub(super) fn recipient(site: &Site) -> Result<Option<Recipient>> {
     if !file.exists() {
         return Ok(None);
     }
+
     let text = files::read_text(&file, LONGEST_FILE)?;
     let found = text.lines().find_map(|line| line.trim().parse().ok());
     found.map(Some).ok_or_else(|| {
@@ -198,9 +205,10 @@ fn is_stream(source: &Path) -> bool {
     is_standard_input(source) || source.metadata().is_ok_and(|it| it.file_type().is_fifo())
 }
 
-/// Reads the key out of a file or a pipe. It may have been through a password manager, a printer or a mail.
+/// Reads the key from a file or a pipe. The key may have been through a password manager, a printer or an email.
 pub(crate) fn read(source: &Path) -> Result<Identity> {
     refuse_as_argument(source)?;
+
     if is_standard_input(source) && io::stdin().is_terminal() {
         return ask();
     }
@@ -209,6 +217,7 @@ pub(crate) fn read(source: &Path) -> Result<Identity> {
             .map_err(|error| failed(format!("cannot read the recovery key: {error}")))?;
         return parse(&files::decode(source, &bytes)?).ok_or_else(|| no_key_in("the pipe"));
     }
+
     if !source.is_file() {
         // The name is not repeated, because it may be a part of the key.
         return Err(usage("--recovery-key names no file").remedy_is(RECOVERY_KEY.instead));
@@ -223,6 +232,7 @@ fn read_stream(source: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     } else {
         File::open(source)?
     };
+
     let mut bytes = Zeroizing::new(Vec::with_capacity(2 * LONGEST_FILE as usize));
     stream.take(LONGEST_FILE).read_to_end(&mut bytes)?;
     Ok(bytes)
@@ -231,6 +241,7 @@ fn read_stream(source: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
 /// Asks for the key or its file, and shows nothing of what is typed.
 pub(crate) fn ask() -> Result<Identity> {
     RECOVERY_KEY.check()?;
+
     // A pasted file has several lines, so the echo stays off between the prompts.
     let _quiet = Quiet::begin();
     loop {
@@ -243,6 +254,7 @@ pub(crate) fn ask() -> Result<Identity> {
             .zip(std::env::home_dir())
             .map(|(name, home)| home.join(name));
         let file = in_home.as_deref().unwrap_or(Path::new(typed.trim()));
+
         let found = match parse(&typed) {
             Some(key) => Ok(key),
             None if typed.starts_with('#') => continue,
@@ -271,6 +283,7 @@ fn parse(text: &str) -> Option<Identity> {
             .filter(|it| !it.is_whitespace())
             .map(|it| it.to_ascii_uppercase()),
     );
+
     let mut found = joined.match_indices(BEGINNING);
     found.find_map(|(at, _)| joined.get(at..at + LENGTH)?.parse().ok())
 }
@@ -279,7 +292,7 @@ pub(super) fn seal(to: &Recipient, text: &[u8]) -> Result<Vec<u8>> {
     age::encrypt(to, text).map_err(failed)
 }
 
-/// Opens what [`seal`] has written to `file`.
+/// Decrypts what [`seal`] has written to `file`.
 pub(crate) fn open(key: &Identity, file: &Path, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     let opened = || {
         let decryptor = age::Decryptor::new_buffered(sealed)?;
@@ -288,6 +301,7 @@ pub(crate) fn open(key: &Identity, file: &Path, sealed: &[u8]) -> Result<Zeroizi
         reader.read_to_end(&mut text)?;
         Ok(text)
     };
+
     opened().map_err(|error| match error {
         age::DecryptError::NoMatchingKeys => refused(format!(
             "this recovery key does not open {}",

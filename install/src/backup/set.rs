@@ -17,7 +17,7 @@ const PREFIX: &str = "nightly-";
 const KEPT_FOR_DAYS: usize = 30;
 /// At least this many backups stay, even if a clock that was behind has dated them.
 const ALWAYS_KEPT: usize = 7;
-/// Before so many backups, only the first of each day stays. A script that adds customers makes thousands.
+/// Beyond this many recent backups, only the first of each day stays. A script that adds customers creates thousands.
 const UNTHINNED: usize = 100;
 
 /// The two files of one backup.
@@ -75,11 +75,12 @@ impl Set {
         self.state().exists() && self.configuration().exists()
     }
 
-    /// The set that a stamp vouches for. The empty stamp of release 0.5.0 stands for the last whole set before it.
+    /// The set that a stamp names. The empty stamp of release 0.5.0 stands for the last complete set before it.
     pub(crate) fn stamped(stamp: Stamp, folder: &Path) -> Option<Self> {
         if let Some(stamped) = stamp.read(folder) {
             return Self::of(&folder.join(stamped.backup));
         }
+
         let stamped_at = modified(&stamp.path(folder))?;
         let is_before =
             |set: &Self| modified(&set.configuration()).is_some_and(|it| it <= stamped_at);
@@ -105,11 +106,12 @@ impl Set {
         Some(time.unix_seconds())
     }
 
-    /// Call this only after a new backup has succeeded.
+    /// Removes the backups that are past their retention. Call this only after a new backup has succeeded.
     pub(super) fn drop_old(folder: &Path) {
         let today = unix_seconds() / 86_400;
 
-        // Each sort counts by itself. A login without a recovery key has no whole set.
+        // Complete and incomplete sets are counted separately. A login service without a recovery key has no complete
+        // set.
         let (whole, others): (Vec<_>, Vec<_>) =
             Self::all_in(folder).into_iter().partition(Self::is_whole);
         for sets in [whole, others] {
@@ -146,7 +148,7 @@ impl Set {
     }
 }
 
-/// `2027-03-02T091407`
+/// Formats a time for a file name, as in `2027-03-02T091407`.
 pub(super) fn dated(seconds: u64) -> String {
     Timestamp::from_unix_millis(seconds * 1_000).to_string()[..19].replace(':', "")
 }

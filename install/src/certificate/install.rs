@@ -1,4 +1,5 @@
-//! `dta certificate install`: checks a new certificate, gives it to the services that have its name, and sees it served.
+//! `dta certificate install`: checks a new certificate, gives it to the services whose host name it covers, and
+//! confirms that they serve it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,6 +70,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             return Err(usage("no certificate is named").remedy_is("pass --tls-cert and --tls-key"));
         }
     };
+
     let mut sites = Site::all(&args.site.root);
     sites.retain(|site| {
         site.is_named()
@@ -78,7 +80,8 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
                 .as_ref()
                 .is_none_or(|name| *name == site.name)
     });
-    // A certificate that is brought names its hosts. One that is made here is for one site.
+
+    // A supplied certificate names its hosts. A generated one is for a single instance.
     if args.self_signed && sites.len() > 1 {
         sites = vec![
             args.site
@@ -93,6 +96,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             if args.only.as_ref().is_some_and(|role| role != listener.role) {
                 continue;
             }
+
             hosts.extend(listener.callers.host.clone());
             let is_meant = match (&chain, listener.host()) {
                 (None, _) => listener.role != "console",
@@ -107,6 +111,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
             }
         }
     }
+
     if chosen.is_empty() {
         let error = match hosts.is_empty() {
             true => refused("no such service with a certificate is set up on this machine")
@@ -120,6 +125,7 @@ pub fn run_certificate(CertificateCommand::Install(args): CertificateCommand) ->
         if args.tls_cert.is_some() || args.self_signed || args.site.name.is_some() {
             return Err(error);
         }
+
         // certbot calls its hooks for every certificate of the machine.
         print_wrapped("note: ", &error.to_string());
     }
@@ -150,7 +156,7 @@ fn listeners_of(site: &Site) -> impl Iterator<Item = Listener> {
     })
 }
 
-/// One service's refusal or failure keeps no other from its renewal.
+/// Renews each chosen listener. One service's refusal or failure does not stop the others.
 fn renew_each(renewal: &Renewal<'_>, chosen: &[(Site, Listener)], is_certbot: bool) -> Result {
     // All are checked first, because services may share their files.
     let checked = Vec::from_iter(
@@ -179,6 +185,7 @@ fn renew_each(renewal: &Renewal<'_>, chosen: &[(Site, Listener)], is_certbot: bo
         .iter()
         .position(|(is_of_another_ca, _)| !(*is_of_another_ca && is_meant_for_others));
     let fatal = fatal.map(|at| failures.remove(at));
+
     for (_, error) in &failures {
         print_wrapped("note: ", &causes(error));
     }
@@ -229,7 +236,7 @@ pub(crate) enum Source<'a> {
 pub(crate) struct Renewal<'a> {
     pub(crate) source: Source<'a>,
     pub(crate) ca_file: Option<&'a Path>,
-    /// Whether it may be from another CA, or end sooner.
+    /// Whether the certificate may be from another CA, or expire sooner than the old one.
     pub(crate) force: bool,
 }
 
@@ -239,17 +246,17 @@ struct Checked<'a> {
     listener: &'a Listener,
     identity: Identity,
     new: Certificate,
-    /// The operator's own files, if the listener is configured with them and can read them.
+    /// Whether the listener is already configured with the operator's own files, and can read them.
     is_in_place: bool,
     /// The PEM of the CA to record.
     ca: Option<String>,
-    /// Whether a running service takes it only at an operator's word.
+    /// Whether a running service takes the certificate only at an explicit reload.
     is_forced: bool,
     was_served: bool,
 }
 
 impl Renewal<'_> {
-    /// For a guided command that is run again: installs it unless the listener has it already.
+    /// Installs the certificate unless the listener already has it, so that a guided command can be run again.
     pub(crate) fn apply(&self, site: &Site, listener: &Listener) -> Result {
         let is_there = listener.configured().is_ok_and(|old| match self.source {
             Source::SelfSigned => own::is_own(&old.chain),
@@ -298,7 +305,8 @@ impl Renewal<'_> {
             if [chain, key.unwrap_or(&listener.files[1])] == listener.files
                 && listener.files.iter().all(|file| !site.is_system || can_read(listener.user, file)));
 
-        // First: do the callers of tomorrow accept it? No flag overrules that.
+        // First, callers must accept the certificate under the CAs that they will trust from now on. No flag overrules
+        // that.
         let trusted = cas.clone().map_or_else(|| listener.callers.cas(), Ok)?;
         let new = Certificate::of_server(identity.chain.clone(), listener.host(), &trusted);
         if let Some(fault) = new.fault() {
@@ -308,7 +316,7 @@ impl Renewal<'_> {
             expect_under_named_ca(&new)?;
         }
 
-        // Second: do those of today?
+        // Second, check it against what callers trust today.
         let served = listener.served().and_then(Result::ok);
         let was_served = served.is_some();
         let old = served.or_else(|| listener.configured_chain());
@@ -328,7 +336,7 @@ impl Renewal<'_> {
     }
 }
 
-/// Why today's callers might refuse `new`, which was judged under the CAs that they are to trust.
+/// Why today's callers might refuse `new`, which was verified under the CAs that they will trust from now on.
 fn worse_for_today(
     listener: &Listener,
     new: &Certificate,
@@ -340,6 +348,7 @@ fn worse_for_today(
         new: new.chain.anchor().to_owned(),
         old,
     };
+
     let worse = old.and_then(|old| new.worse_than(old));
     if callers.ca_file.exists() {
         let is_refused = callers.judge(&new.chain).trust != Trust::Named;
@@ -361,6 +370,7 @@ impl Checked<'_> {
         let (site, role) = (self.site, self.listener.role);
         let has_other_ca = self.follow_the_ca()?;
         let has_moved = !self.is_in_place && self.write()?;
+
         let unit = site.unit(role);
         let left = self.new.time_left();
         let mut is_due = self.was_served;
@@ -373,6 +383,7 @@ impl Checked<'_> {
             site.change("console", &[("ca_file", ca)])?;
             steps::reload(site, &site.unit("console"), self.was_served)?;
         }
+
         let is_served = || {
             let served = self.listener.served().and_then(Result::ok);
             served.is_some_and(|it| it.chain.certificates() == self.new.chain.certificates())
@@ -382,6 +393,7 @@ impl Checked<'_> {
                 format!("the files are in place, but the {role} still serves its old certificate");
             return Err(failed(what).remedy_is(format!("run `dta doctor {}`", site.name)));
         }
+
         let verb = if is_due { "serves" } else { "has" };
         print_wrapped(
             "",
@@ -390,6 +402,7 @@ impl Checked<'_> {
                 site.name
             ),
         );
+
         if let Some(surplus) = self.new.surplus() {
             print_wrapped("note: ", &format!("the file {surplus}"));
         }
@@ -401,6 +414,7 @@ impl Checked<'_> {
             );
             print_wrapped("warning: ", &warning);
         }
+
         if self.is_forced && has_other_ca {
             print_wrapped(
                 "Next: ",
@@ -412,10 +426,11 @@ impl Checked<'_> {
                 },
             );
         }
+
         Ok(())
     }
 
-    /// Records the CA that callers now have to trust. Returns whether that is another than before.
+    /// Records the CA that callers now have to trust. Returns whether it has changed.
     fn follow_the_ca(&self) -> Result<bool> {
         let file = self.listener.callers.ca_file.clone();
         match &self.ca {
@@ -431,7 +446,7 @@ impl Checked<'_> {
         Ok(true)
     }
 
-    /// Replaces the site's copies, or makes the first ones. Returns whether the configuration has changed.
+    /// Replaces the instance's copies, or creates the first ones. Returns whether the configuration has changed.
     ///
     /// A listener takes the chain that fits its key. So while the key changes, the file has both chains, and a kill at any
     /// moment leaves files with which the service starts.
@@ -444,12 +459,14 @@ impl Checked<'_> {
             "console" => ["console.pem", "console.key"].map(|name| site.etc(name)),
             _ => ["fullchain.pem", "privkey.pem"].map(|name| site.etc(name)),
         };
+
         let (chain, key) = (
             pem_of(&self.new.chain.certificates()),
             self.identity.key_pem(),
         );
         let put_secret =
             |text: &str| site.put(&key_file, text.as_bytes(), (listener.user, None), 0o600);
+
         if chain_file == key_file {
             put_secret(&base::text::Text::new([chain.as_str(), &key].concat()))?;
         } else {
@@ -461,9 +478,11 @@ impl Checked<'_> {
             put_secret(&key)?;
             site.put(&chain_file, chain.as_bytes(), ("root", None), 0o644)?;
         }
+
         if [&chain_file, &key_file] == listener.files.each_ref() {
             return Ok(false);
         }
+
         let named = |file: &Path| Some(file.display().to_string());
         site.change(
             listener.role,

@@ -62,6 +62,7 @@ impl Listener {
                         verifier.issuer.host()
                     }
                 });
+
                 config.tls_cert.zip(config.tls_key).map(|files| Self {
                     role: "portal",
                     user: "dta-portal",
@@ -86,7 +87,7 @@ impl Listener {
         })
     }
 
-    /// For callers who leave a file that cannot be read to the doctor.
+    /// Like [`Self::read`], but ignores an unreadable file, which the doctor reports.
     pub(crate) fn of(directory: &Path, role: &str) -> Option<Self> {
         Self::read(directory, role).ok().flatten()
     }
@@ -95,7 +96,7 @@ impl Listener {
         self.callers.host.as_deref()
     }
 
-    /// What its next start would serve.
+    /// The certificate that the listener would serve after its next start.
     pub(crate) fn configured(&self) -> Result<Certificate> {
         let pem = |key, path| Pem { key, path };
         let [chain, key] = &self.files;
@@ -103,7 +104,7 @@ impl Listener {
         Ok(self.callers.judge(&identity.chain))
     }
 
-    /// The chain in its file, also without the key, which no backup holds.
+    /// The configured chain, even if its key is missing. No backup holds that key.
     pub(crate) fn configured_chain(&self) -> Option<Certificate> {
         let without_key = || {
             let (key, path) = ("tls_cert", &self.files[0]);
@@ -114,7 +115,7 @@ impl Listener {
         self.configured().ok().or_else(without_key)
     }
 
-    /// What it serves in a handshake. `None` if it is not running.
+    /// The certificate that the listener presents in a handshake. `None` if it is not running.
     pub(crate) fn served(&self) -> Option<io::Result<Certificate>> {
         let address =
             address_of(self.role, self.listen, self.public_port).unwrap_or(Ok(self.listen));
@@ -133,18 +134,20 @@ pub(crate) fn served_at(address: SocketAddr, host: &str) -> Option<io::Result<Ch
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(JudgedLater(provider)))
             .with_no_client_auth();
+
         let mut tls = ClientConnection::new(config.into(), host.to_owned().try_into()?)?;
         while tls.is_handshaking() {
             tls.complete_io(&mut stream)?;
         }
+
         let chain = Chain::as_sent(tls.peer_certificates().unwrap_or_default());
         Ok(chain.ok_or("its certificate is not X.509")?)
     };
     Some(shake().map_err(io::Error::other))
 }
 
-/// Checks only that the server has its certificate's key. The caller judges the chain, which tells more than a failed
-/// handshake would. Nothing is ever sent on such a connection.
+/// Checks only that the server has its certificate's key. The caller verifies the chain afterwards, which tells more
+/// than a failed handshake would. Nothing is ever sent on such a connection.
 #[derive(Debug)]
 struct JudgedLater(Arc<CryptoProvider>);
 

@@ -1,4 +1,4 @@
-//! The certificates of a site's public listeners: those that an operator brings, and those that `dta` makes.
+//! The certificates of an instance's public listeners: those that an operator supplies, and those that `dta` generates.
 
 mod install;
 mod listener;
@@ -49,13 +49,14 @@ impl Handed {
         }
     }
 
-    /// Makes the first copy, if there is to be one. A [`Renewal`] replaces it.
+    /// Creates the first copy, if the service needs one. A [`Renewal`] replaces it.
     pub(crate) fn deliver(&self, site: &Site) -> Result {
         let Self {
             source,
             place,
             user,
         } = self;
+
         if !place.exists() {
             fs::create_dir_all(site.directory()).map_err(at(place))?;
             files::replace(place, &files::read(source, LONGEST_FILE)?, Privacy::Secret)?;
@@ -65,6 +66,7 @@ impl Handed {
             );
             print_wrapped("note: ", &note);
         }
+
         match source == place {
             true => Ok(()),
             false => site.give(place, user),
@@ -92,7 +94,7 @@ pub(crate) fn is_trusted(chain: &Chain, ca_file: Option<&Path>) -> Result<bool> 
     Ok(chain.verified(cas.as_deref()).is_some())
 }
 
-/// Refuses a certificate that was judged under the CAs of `--ca-file`, and did not verify.
+/// Refuses a certificate that did not verify under the CAs of `--ca-file`.
 pub(crate) fn expect_under_named_ca(new: &Certificate) -> Result {
     match new.fault() {
         _ if new.trust == Trust::Named => Ok(()),

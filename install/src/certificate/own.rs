@@ -1,4 +1,4 @@
-//! A certificate from a private CA that `dta` makes for it.
+//! Generates a certificate, and a private CA that signs only that certificate.
 
 use std::path::{Path, PathBuf};
 
@@ -39,6 +39,7 @@ pub(crate) fn certify(
         CertificateParams::default(),
         CertificateParams::new([host.to_owned()]).map_err(failed)?,
     );
+
     let now = time::OffsetDateTime::now_utc();
     for (params, what) in [(&mut ca, CA_NAME), (&mut leaf, "D-TA")] {
         params
@@ -47,6 +48,7 @@ pub(crate) fn certify(
         (params.not_before, params.not_after) =
             (now - time::Duration::DAY, now + time::Duration::days(730));
     }
+
     (ca.is_ca, ca.key_usages) = (
         IsCa::Ca(BasicConstraints::Constrained(0)),
         vec![KeyUsagePurpose::KeyCertSign],
@@ -54,13 +56,16 @@ pub(crate) fn certify(
     leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     leaf.use_authority_key_identifier_extension = true;
+
     let all = ["tls.pem", "tls.key", CA_FILE].map(|name| directory.join(name));
     let [chain_file, key_file, ca_file] = &all;
     let ca_pem = ca.self_signed(&ca_key).map_err(failed)?.pem();
     files::replace(ca_file, ca_pem.as_bytes(), Privacy::Public)?;
+
     let key_pem = Zeroizing::new(key.serialize_pem());
     files::replace(key_file, key_pem.as_bytes(), Privacy::Secret)?;
     site.give(key_file, user)?;
+
     let leaf = leaf
         .signed_by(&key, &Issuer::new(ca, ca_key))
         .map_err(failed)?;

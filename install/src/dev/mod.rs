@@ -1,6 +1,6 @@
 //! `dta dev`: a throw-away D-TA for a customer's development and tests.
 //!
-//! `stage` makes the D-TA with the ordinary commands, and `processes` sees to it that nothing is left running.
+//! `instance` creates the D-TA with the ordinary commands, and `processes` ensures that nothing is left running.
 
 mod processes;
 mod stage;
@@ -43,7 +43,7 @@ pub struct DevArgs {
     command: Vec<OsString>,
 }
 
-/// Returns the exit code.
+/// Runs `dta dev`, and returns the exit code.
 pub fn dev(args: &DevArgs) -> Result<u8> {
     let Some(mut processes) = Processes::of_supervisor()? else {
         crate::questions::softhsm_module()?;
@@ -81,6 +81,7 @@ fn place() -> PathBuf {
         let bytes = path.as_os_str().as_encoded_bytes();
         bytes.len() <= LONGEST_PLACE && bytes.iter().all(is_plain)
     };
+
     let wanted = env::temp_dir().canonicalize().ok();
     wanted.filter(is_usable).unwrap_or_else(|| "/tmp".into())
 }
@@ -91,6 +92,7 @@ fn serve(args: &DevArgs, directory: &Path, processes: &mut Processes) -> Result<
     for number in 1..=args.count {
         stages.push(Stage::start(directory, number, processes)?);
     }
+
     let check_servers =
         |all: &Processes| stages.iter().try_for_each(|stage| stage.check_servers(all));
     console::print_complaint("warning: ", WARNING);

@@ -195,7 +195,8 @@ impl Drop for Processes {
     }
 }
 
-/// Only a parent can wait for a process, and the id stays reserved until it does. So no stranger gets our signal.
+/// This process's running children. Only a parent can wait for a process, and the id stays reserved until it does, so
+/// no unrelated process gets our signal.
 fn running_children() -> impl Iterator<Item = Pid> {
     entries(Path::new("/proc"))
         .into_iter()

@@ -1,4 +1,4 @@
-//! Makes the D-TA of `dta dev`, with the commands that an operator, a holder and a customer would type.
+//! Creates the D-TA of `dta dev`, with the commands that an operator, a holder and a customer would type.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -24,7 +24,7 @@ pub(super) const CUSTOMER: &str = "acme";
 /// The holder's flags. The passphrase is public, so only the directory's mode protects the key.
 const HOLDER: &str = "--holder-key dev.holder --passphrase-file dev.passphrase";
 
-/// Variables that begin like this may name a real site's files, sockets or supervisor.
+/// Variables with these prefixes may name a real instance's files, sockets or supervisor.
 const FOREIGN: [&str; 5] = [
     "DTA_",
     "XDG_",
@@ -119,7 +119,7 @@ impl Stage {
         let listener = format!("--public-authority {address} --listen {address} --self-signed");
         self.run(processes, &format!("setup dev {root} --softhsm {listener}"))?;
 
-        // The usual ports for monitoring may belong to a real site, or to a second `dta dev`.
+        // The usual ports for monitoring may belong to a real instance, or to a second `dta dev`.
         for role in ["authority", "proxy"] {
             self.site.change(role, &[("monitor_listen", None)])?;
         }
@@ -204,7 +204,7 @@ impl Stage {
         Ok(self.check_servers(processes)?)
     }
 
-    /// Runs `dta` with these words, and returns its standard output.
+    /// Runs `dta` with these space-separated arguments, and returns its standard output.
     fn run(&self, processes: &mut Processes, words: &str) -> Result<Vec<u8>, Stop> {
         let output = self.directory.join("step.out");
         let log = self.log("step");

@@ -14,7 +14,7 @@ const TOPIC: &str = "certificate";
 const RENEW: &str = "get a new one, and run `dta certificate install --tls-cert FILE --tls-key FILE`; no restart is needed";
 
 impl Visit<'_> {
-    /// Those of the link between a proxy and its authority.
+    /// Checks the certificates of the link between a proxy and its authority.
     pub(super) fn link_certificates(&mut self, read: Result<Vec<Certificate>>) {
         for one in self.attempt(TOPIC, read).unwrap_or_default() {
             let remedy = "replace it with a new one; no restart is needed";
@@ -24,11 +24,12 @@ impl Visit<'_> {
         }
     }
 
-    /// That of the proxy, the portal or the console.
+    /// Checks the certificate of the proxy, the portal or the console.
     pub(super) fn public_certificate(&mut self, role: &str) {
         let Some(listener) = Listener::of(&self.directory, role) else {
             return;
         };
+
         listener
             .files
             .iter()
@@ -49,6 +50,7 @@ impl Visit<'_> {
             };
             served.map_err(say).ok()
         });
+
         let name = match role {
             "console" => "the console's `tls_cert`",
             _ => "`tls_cert`",
@@ -56,6 +58,7 @@ impl Visit<'_> {
         let Some(configured) = configured else {
             return;
         };
+
         let is_served = (served.as_ref())
             .is_some_and(|it| it.chain.certificates() == configured.chain.certificates());
         if let Some(served) = served.filter(|_| !is_served) {
@@ -74,10 +77,11 @@ impl Visit<'_> {
                 format!("the {role} still serves an old certificate, with {left} left: {why}");
             self.say(Level::Warn, TOPIC, what, remedy);
         }
+
         self.judge(&configured, name, &listener, is_served);
     }
 
-    /// That of a reverse proxy in front of the portal, at the address that browsers call.
+    /// Checks the certificate of a reverse proxy in front of the portal, at the address that browsers call.
     pub(super) fn certificate_in_front(&mut self, origin: &Origin) {
         let (host, port) = (
             origin.host(),
@@ -90,6 +94,7 @@ impl Visit<'_> {
                 .ok()?
                 .find_map(|it| served_at(it, &name))
         };
+
         match in_time(shake).flatten() {
             Some(Ok(chain)) => {
                 let served = Certificate::of_server(chain, Some(&host), &[]);
@@ -97,6 +102,7 @@ impl Visit<'_> {
                     let what = format!("the certificate at {} {concern}", origin.as_str());
                     return self.say(Level::Warn, TOPIC, what, "renew it at your reverse proxy");
                 }
+
                 self.ok(
                     TOPIC,
                     format!(
@@ -168,6 +174,7 @@ impl Visit<'_> {
             }
             _ => format!("callers must trust {anchor}"),
         };
+
         let how = if is_served { "is served, and " } else { "" };
         self.ok(
             TOPIC,
@@ -175,7 +182,7 @@ impl Visit<'_> {
         );
     }
 
-    /// Reports what is wrong with it, and returns whether it is valid and not yet due for renewal.
+    /// Reports what is wrong with the certificate, and returns whether it is valid and not yet due for renewal.
     fn is_sound(&mut self, one: &Certificate, name: &str, remedy: &str) -> bool {
         if let Some(surplus) = one.surplus() {
             self.say(
@@ -185,6 +192,7 @@ impl Visit<'_> {
                 "put the right chain into the file",
             );
         }
+
         let Some(concern) = one.concern() else {
             return true;
         };

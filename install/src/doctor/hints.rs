@@ -1,12 +1,12 @@
-//! Puts the site's name into the commands that a remedy suggests.
+//! Puts the instance's name into the commands that a remedy suggests.
 //!
-//! Many remedies come from a running service, which does not know what its site is called.
+//! Many remedies come from a running service, which does not know what its instance is called.
 
 use cli_support::Site;
 
 /// These commands take the name as their argument.
 const VERBS: [&str; 4] = ["status", "doctor", "backup", "unlock"];
-/// The commands that begin so take `--site`.
+/// Commands with these prefixes take `--site`.
 const WITH_FLAG: [&str; 7] = [
     "app ",
     "audit ",
@@ -17,13 +17,13 @@ const WITH_FLAG: [&str; 7] = [
     "user ",
 ];
 
-/// A command is the whole remedy, or stands between backticks.
+/// Adds the instance's name to each command in a remedy. A command is the whole remedy, or stands between backticks.
 pub(super) fn naming(site: &Site, remedy: &str) -> String {
     let parts = remedy.split('`');
     Vec::from_iter(parts.map(|part| named(site, part).unwrap_or_else(|| part.to_owned()))).join("`")
 }
 
-/// `None` unless the text is a command for this site that lacks the name.
+/// `None` unless the text is a command for this instance that lacks the name.
 fn named(site: &Site, text: &str) -> Option<String> {
     let command = text.strip_prefix("dta ")?.trim_end_matches(" LOGIN");
     // A domain drill is for another machine.
@@ -33,12 +33,14 @@ fn named(site: &Site, text: &str) -> Option<String> {
     {
         return None;
     }
+
     let name = format!("{}{}", site.name, site.root_flag());
 
     let (words, flags) = command.split_at(command.find(" -").unwrap_or(command.len()));
     if VERBS.contains(&words) {
         return Some(format!("dta {words} {name}{flags}"));
     }
+
     let takes_the_flag = WITH_FLAG.iter().any(|start| words.starts_with(start));
     takes_the_flag.then(|| format!("{text} --site {name}"))
 }

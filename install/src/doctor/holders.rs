@@ -1,11 +1,12 @@
-//! Whether a holder's share is enough to refuse a false request of former holders.
+//! Checks that a holder's share alone is enough to detect a request that former holders have forged.
 
 use quorum::ManifestChain;
 
 use super::{Level, Visit};
 
 impl Visit<'_> {
-    /// Warns of an unlock set that an earlier release dealt after the founding. The D-TA works with such a set.
+    /// Warns of an unlock set that an earlier release dealt after the initial key ceremony. The D-TA works with such a
+    /// set.
     pub(super) fn unlock_set(&mut self, chain: &ManifestChain) {
         let epoch = chain.current().unlock.epoch();
 

@@ -24,6 +24,7 @@ impl Visit<'_> {
     /// Logs in to the token of this directory's `hsm.toml`.
     pub(super) fn hsm(&mut self, config: &hsm::Config) {
         self.secret_file(Path::new(&config.pin_file.to_string()), Level::Warn);
+
         let ask = |client: HsmClient| client.random(16).and_then(|_| client.token_info());
         let token = match HsmClient::connect(&config.socket) {
             Err(HsmError::NotRunning { .. }) => {
@@ -37,6 +38,7 @@ impl Visit<'_> {
             }
             running => running.and_then(ask),
         };
+
         let explained = |error: HsmError| {
             let is_the_pin = matches!(
                 error,
@@ -53,6 +55,7 @@ impl Visit<'_> {
             };
             error.remedy_is(remedy)
         };
+
         let token = token.map_err(explained);
         if let Some(token) = self.attempt(TOPIC, token) {
             self.ok(TOPIC, format!("logged in to token {}", token.id()));

@@ -13,11 +13,12 @@ const TOPIC: &str = "kept";
 type Warning = (String, String);
 
 impl Visit<'_> {
-    /// Runs after the check of the HSM.
+    /// Checks that all that a restore needs is kept elsewhere. Must run after the check of the HSM.
     pub(super) fn what_is_kept(&mut self) {
         let Some(site) = self.site() else {
             return;
         };
+
         let asked = site.clone();
         // The checks of the service and of the backup folder say why there is no list.
         let Some(list) = in_time(move || KeepList::of(&asked)).flatten() else {
@@ -25,7 +26,7 @@ impl Visit<'_> {
         };
 
         let mut warnings = match &list.status {
-            // The authority has named its rescue, and a restart would end that.
+            // The authority has already reported how to rescue it, and a restart would make that impossible.
             Some(status) if status.must_keep_running => return,
             Some(status) if status.hsm == HsmState::Ready => risks(&site, &list, status),
             None if !self.has_hsm_failed() => return,
@@ -74,7 +75,8 @@ fn risks(site: &Site, list: &KeepList, status: &StatusReport) -> Vec<Warning> {
     let mut risks = Vec::from_iter(list.irreplaceable_hsm().map(kept::warning_of_no_backup));
     risks.extend(unrecorded(site, list));
 
-    // A founding or a reshare may have used the shares on this machine. A new domain set is reported as overdue.
+    // The initial key ceremony or a reshare may have used the shares on this machine. A new domain set is reported as
+    // overdue.
     match status.drills.iter().find(|drill| drill.kind == "unlock") {
         Some(drill) if drill.last.is_some() => {}
         Some(drill) => risks.push((
@@ -94,6 +96,7 @@ fn risks(site: &Site, list: &KeepList, status: &StatusReport) -> Vec<Warning> {
             "reshare to more holders, or add a domain set (docs/guide/ceremonies/reshare.md)".to_owned(),
         ));
     }
+
     risks
 }
 
@@ -120,7 +123,8 @@ fn unrecorded(site: &Site, list: &KeepList) -> Vec<Warning> {
     warnings.collect()
 }
 
-/// No reshare can replace a dead HSM: without its node key, holders cannot tell the authority from an impostor.
+/// The ways to recover from a dead HSM. A reshare is not one of them: without the HSM's node key, holders cannot tell
+/// the authority from an impostor.
 fn ways_without_the_hsm(list: &KeepList) -> Warning {
     let manifest = &list.manifest;
     let mut ways = Vec::new();

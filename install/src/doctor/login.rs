@@ -33,10 +33,12 @@ impl Visit<'_> {
 
     fn console(&mut self, config: &login_console::Config, verifier: Option<&verifier::Config>) {
         const MOVE: &str = "follow \"The console's own user\" in docs/releases/0.4.0.md";
+
         self.public_certificate("console");
         if let Some(path) = &config.ca_file {
             self.readable("console", path);
         }
+
         if let Some(portal) =
             Listener::of(&self.directory, "portal").and_then(|it| it.configured().ok())
             && !is_trusted(&portal.chain, config.ca_file.as_deref()).unwrap_or(false)
@@ -52,6 +54,7 @@ impl Visit<'_> {
                 "name that CA's certificate as `ca_file` in console.toml",
             );
         }
+
         let (Some(verifier), user) = (verifier, self.user("console")) else {
             return;
         };
@@ -76,6 +79,7 @@ impl Visit<'_> {
             );
             self.say(Level::Fail, "console", what, "make the two the same");
         }
+
         let shares_the_user = user.is_some() && user == self.user("verifier");
         if shares_the_user {
             let what =
@@ -110,6 +114,7 @@ impl Visit<'_> {
                 .split([' ', '"', '\'']);
             words.any(|word| word == "-r")
         });
+
         if follows_the_guide && !keeps_domains {
             self.say(
                 Level::Fail,
@@ -140,6 +145,7 @@ impl Visit<'_> {
                 "make them the same",
             );
         }
+
         if let Some(user) = self.user("portal")
             && verifier.portal_users.iter().all(|one| one.uid != user.uid)
         {
@@ -150,6 +156,7 @@ impl Visit<'_> {
                 "add that user",
             );
         }
+
         if verifier.operator_socket.exists()
             && config.tls_cert.is_none()
             && verifier.page().is_https()
@@ -163,6 +170,7 @@ impl Visit<'_> {
         config
             .files()
             .for_each(|path| self.readable("verifier", path));
+
         // A verifier that runs has accepted its files. One that does not may have refused them.
         let level = if config.operator_socket.exists() {
             Level::Warn
@@ -173,6 +181,7 @@ impl Visit<'_> {
             .secret_files()
             .for_each(|path| self.secret_file(path, level));
         self.data_directory("verifier", &config.state_dir, 100, 0o077);
+
         for (kind, command) in [("mail", &config.mail_command), ("sms", &config.sms_command)] {
             if let Some(program) = command
                 .first()
@@ -186,6 +195,7 @@ impl Visit<'_> {
                 );
             }
         }
+
         if let Some(database) = &config.database
             && database.trusts_any_ca()
         {
@@ -196,6 +206,7 @@ impl Visit<'_> {
                 "set `database.ca_file` in verifier.toml to the certificate of the servers' own CA, and restart the verifier",
             );
         }
+
         let status = config
             .operator_socket
             .exists()
@@ -217,6 +228,7 @@ impl Visit<'_> {
                 }
             }
         }
+
         if status.is_none() {
             let start = match self.user("verifier") {
                 Some(_) => format!("systemctl enable --now dta-login@{}.target", self.name),
@@ -231,6 +243,7 @@ impl Visit<'_> {
             }
             self.still_open(config);
         }
+
         if self.directory.join(key_set::OLD_KEYS).exists() {
             let what = "a change of keys is not finished, and the old private keys are still here";
             self.say(
@@ -240,6 +253,7 @@ impl Visit<'_> {
                 "run the same `dta login change` again",
             );
         }
+
         if !config.require_proof {
             self.say(
                 Level::Warn,
@@ -248,6 +262,7 @@ impl Visit<'_> {
                 "once the portals and your own programs send the proof, set `require_proof = true`",
             );
         }
+
         let in_force = verifier::ask::<Apps>(config, &Order::Apps);
         let apps = in_force.as_ref().map_or(&config.app, |site| &site.apps);
         apps.iter().for_each(|app| self.joined_groups(config, app));
@@ -257,6 +272,7 @@ impl Visit<'_> {
             let remedy = "if that is a slip, correct it with `dta app set`, in the console, or in verifier.toml";
             self.say(Level::Warn, "names", doubt, remedy);
         }
+
         if config.stock_clients && !apps.iter().any(|app| app.stock) {
             self.say(
                 Level::Warn,
@@ -265,6 +281,7 @@ impl Visit<'_> {
                 "set `stock = true` in the [[app]] tables of those that use it",
             );
         }
+
         if apps.is_empty() {
             self.say(
                 Level::Next,
@@ -275,12 +292,13 @@ impl Visit<'_> {
         }
     }
 
-    /// What a running login does without, and its people will miss.
+    /// Reports what a running login service still lacks: backups, monitoring, email and a console.
     fn still_open(&mut self, config: &verifier::Config) {
         if let Some(site) = self.site() {
             self.backup_folder(&site, Kind::Login);
         }
         self.monitoring(config.monitor_listen);
+
         if config.mail_command.is_empty() {
             let what = "none is sent, so nobody hears of a new device on their account";
             self.say(
@@ -290,6 +308,7 @@ impl Visit<'_> {
                 "set `mail_command` in verifier.toml (docs/guide/login/users.md)",
             );
         }
+
         if !self.directory.join("console.toml").exists() {
             self.say(
                 Level::Next,
@@ -309,10 +328,12 @@ impl Visit<'_> {
             group.contains(char::REPLACEMENT_CHARACTER)
                 && !doubts().is_ok_and(|doubts| doubts.is_empty())
         };
+
         let joined = Vec::from_iter(app.groups.iter().filter(is_joined));
         if joined.is_empty() {
             return;
         }
+
         let mut remedy = format!("dta app set {}", app.id);
         for group in &app.groups {
             let is_a_seam = |c| c == char::REPLACEMENT_CHARACTER && joined.contains(&group);
@@ -320,6 +341,7 @@ impl Visit<'_> {
                 remedy += &format!(" --group={}", base::paths::shell_word(Path::new(part)));
             }
         }
+
         let what = format!(
             "an earlier console has joined the groups of {} into one that nobody is in, which shuts their members out",
             app.id
@@ -341,6 +363,7 @@ impl Visit<'_> {
                 "`dta status` lists them; copy the changed files to every machine, and reload",
             ),
         }
+
         for odd in cluster.verifiers.iter().filter_map(summary::oddity) {
             self.say(
                 Level::Warn,
@@ -363,11 +386,13 @@ impl Visit<'_> {
         }
     }
 
-    /// It takes every pool to be as large as this machine's, so the machine with the largest finds any excess.
+    /// Checks the connection pools against the server's limit. Assumes that every pool is as large as this machine's,
+    /// so the machine with the largest finds any excess.
     fn pools(&mut self, config: &verifier::Config, server: &Durability, verifiers: usize) {
         let (Some(database), Some(limit)) = (&config.database, &server.connection_limit) else {
             return;
         };
+
         let (each, verifiers) = (database.connections() as usize, verifiers.max(1));
         let (wanted, most, set_by) = (each * verifiers, limit.most as usize, &limit.set_by);
         let what = format!(
@@ -379,6 +404,7 @@ impl Visit<'_> {
                 "logins wait at that limit: raise it, or set `database.connections = {fair}` on each machine"
             ),
         };
+
         let level = if wanted <= most {
             Level::Ok
         } else {
@@ -387,7 +413,7 @@ impl Visit<'_> {
         self.say(level, "connections", what, remedy);
     }
 
-    /// `outages` has the remedy for each D-TA that is in trouble.
+    /// Reports the findings in the D-TAs' logs. `outages` has the remedy for each D-TA that is failing.
     fn logs(&mut self, logs: &verifier::Logs, outages: &BTreeMap<&str, &str>) {
         let mut findings = logs.findings.clone();
         let forgotten =
@@ -408,8 +434,10 @@ impl Visit<'_> {
                 "the D-TAs have logged no use of the signing key by others",
             );
         }
+
         if let Some(what) = summary::unsuspended(&findings) {
-            // The operator may have confirmed a forgotten customer long ago, and an upgrade must not fail that site.
+            // The operator may have confirmed a forgotten customer long ago, and an upgrade must not fail that
+            // instance.
             let level = if logs.findings.unsuspended.is_empty() {
                 Level::Warn
             } else {
@@ -417,6 +445,7 @@ impl Visit<'_> {
             };
             self.say(level, "logs", what, summary::HAVE_IT_SUSPENDED);
         }
+
         for (dta, unchecked) in logs.unchecked.iter().filter(|(_, one)| one.is_overdue()) {
             // A D-TA that is sealed or down shows no log, whatever its release.
             let remedy = outages.get(dta.as_str()).copied();
@@ -467,7 +496,7 @@ impl Visit<'_> {
             cluster: _,
         }: &Status,
     ) {
-        // Behind a proxy, the fault may as well lie on the way.
+        // With an outbound proxy, the fault may also be in that proxy or its settings.
         let see_to_it = if self.directory.join(client::outbound::SETTINGS).exists() {
             "check outbound.env and outbound.password, or have the D-TA's operators start and unlock it"
         } else {
@@ -475,6 +504,7 @@ impl Visit<'_> {
         };
         // Where a D-TA is up and refused, it is no use to wait for it.
         let any_remedy = remedies.values().next().map_or(see_to_it, String::as_str);
+
         match health.reason.as_deref() {
             None if status.is_out_of_permits() => self.ok("service", "sessions and refresh tokens still work"),
             None => self.ok("service", "people can log in"),
@@ -501,12 +531,14 @@ impl Visit<'_> {
                 any_remedy,
             ),
         }
+
         let remedy_at = |dta: &str| remedies.get(dta).map_or(see_to_it, String::as_str);
         let in_trouble = dtas.iter().filter(|(_, trouble)| trouble.is_some());
         let outages: BTreeMap<&str, &str> = in_trouble
             .map(|(dta, _)| (dta.as_str(), remedy_at(dta)))
             .collect();
         logs.iter().for_each(|logs| self.logs(logs, &outages));
+
         if !unapplied.is_empty() {
             self.say(
                 Level::Warn,
@@ -518,6 +550,7 @@ impl Visit<'_> {
                 "correct the file, or run `dta app apply`",
             );
         }
+
         if let Some(trouble) = counts
             .last_import
             .as_ref()
@@ -526,6 +559,7 @@ impl Visit<'_> {
             let remedy = "read `journalctl -u 'dta-login-*port@*'`, and import the list again";
             self.say(Level::Warn, "import", trouble, remedy);
         }
+
         for (dta, trouble) in dtas
             .iter()
             .filter_map(|(dta, trouble)| Some((dta, trouble.as_ref()?)))
@@ -536,6 +570,7 @@ impl Visit<'_> {
             };
             self.say(Level::Warn, "D-TA", finding, remedy_at(dta));
         }
+
         if let Some(spare) = *spare {
             let level = if spare < 0 { Level::Warn } else { Level::Ok };
             self.say(level, "group", summary::room(spare), any_remedy);
@@ -543,6 +578,7 @@ impl Visit<'_> {
         if *lacks_lists == Some(true) {
             self.say(Level::Warn, "revocations", summary::FEW_LISTS, any_remedy);
         }
+
         if counts.owed > 0 {
             self.say(
                 Level::Warn,
@@ -551,6 +587,7 @@ impl Visit<'_> {
                 "if the D-TA answers, check that the signing key has its revoke role",
             );
         }
+
         self.permits(status);
         if counts.users == 0 {
             self.say(Level::Next, "users", "none yet", "dta user add alice");

@@ -69,8 +69,8 @@ pub fn doctor(args: &DoctorArgs) -> Result {
     }
 }
 
-/// Runs every check of one site for a guided command, and prints nothing. An outage is only a warning here, because the
-/// command may be about to end it.
+/// Runs every check of one instance for a guided command, and prints nothing. An outage is only a warning here, because
+/// the command may be about to end it.
 pub(crate) fn examine(site: &Site) -> Vec<Finding> {
     visit(site, Level::Warn)
 }
@@ -79,7 +79,7 @@ fn visit(site: &Site, outage: Level) -> Vec<Finding> {
     Visit::findings(Some(site), site.name.clone(), site.directory(), outage)
 }
 
-/// Prints the findings of each site, and fails if a check has failed.
+/// Prints the findings of each instance, and fails if a check has failed.
 pub(crate) fn report(sites: impl IntoIterator<Item = Vec<Finding>>) -> Result {
     let mut findings = Vec::new();
     for of_site in sites {
@@ -97,6 +97,7 @@ pub(crate) fn report(sites: impl IntoIterator<Item = Vec<Finding>>) -> Result {
     if is_json() {
         print_json(&serde_json::json!({ "ok": failures == 0, "findings": findings }))?;
     }
+
     match failures {
         0 => Ok(()),
         _ => Err(
@@ -111,6 +112,7 @@ fn chosen(args: &SiteArgs) -> Result<Vec<Site>> {
     if args.name.is_none() && !all.is_empty() {
         return Ok(all);
     }
+
     let named = args.among("site", |site| all.iter().any(|one| one.name == site.name));
     Ok(vec![named.with_exit(Exit::Failed)?])
 }
@@ -150,7 +152,7 @@ impl Finding {
     }
 }
 
-/// The checks of one directory of configuration files.
+/// Runs the checks of one directory of configuration files, and collects their findings.
 struct Visit<'a> {
     /// `None` for a directory that the operator has named by its path.
     installed: Option<&'a Site>,
@@ -186,6 +188,7 @@ impl Visit<'_> {
         let authority = self.read("authority", |path| Ok(load::<authority::Config>(path)?));
         let proxy = self.read("proxy", |path| Ok(load::<proxy::Config>(path)?));
         self.login_service();
+
         if self.findings.is_empty() {
             return self.say(
                 Level::Fail,
@@ -194,6 +197,7 @@ impl Visit<'_> {
                 "name the directory that holds authority.toml",
             );
         }
+
         if self.is_being_restored() {
             self.say(
                 Level::Next,
@@ -202,19 +206,23 @@ impl Visit<'_> {
                 "run the same `dta restore` again",
             );
         }
+
         let hsm = hsm.filter(|_| !self.uses_another_hsm_config());
         if let Some(authority) = &authority {
             self.agreement(hsm.as_ref(), authority, proxy.as_ref());
         }
+
         self.failed_units();
         self.outbound_proxy();
         self.clock();
         if let Some(hsm) = &hsm {
             self.hsm(hsm);
         }
+
         if let Some(proxy) = &proxy {
             self.public_certificate("proxy");
             self.link_certificates(proxy::link_certificates(proxy));
+
             let link = [
                 &proxy.authority_cert,
                 &proxy.authority_key,
@@ -229,6 +237,7 @@ impl Visit<'_> {
             for path in link {
                 self.readable("proxy", path);
             }
+
             self.limit(
                 "proxy",
                 "LimitNOFILE",
@@ -237,6 +246,7 @@ impl Visit<'_> {
             );
             self.socket_unit("proxy", "listen", proxy.listen);
         }
+
         if let Some(authority) = &authority {
             self.authority(authority);
             self.what_is_kept();
@@ -246,7 +256,7 @@ impl Visit<'_> {
         }
     }
 
-    /// A host need not have all three roles.
+    /// Reads and checks a role's configuration, if it exists. A host need not have all three roles.
     fn read<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
         let path =
             Some(self.directory.join(format!("{role}.toml"))).filter(|path| path.exists())?;
@@ -255,6 +265,7 @@ impl Visit<'_> {
             self.ok("configuration", path.display());
             self.readable(role, &path);
         }
+
         self.relative_paths(role, &path);
         config
     }
@@ -298,6 +309,7 @@ impl Visit<'_> {
                 );
             }
         }
+
         for (role, allowed, key) in [
             (
                 "authority",
@@ -339,6 +351,7 @@ impl Visit<'_> {
             Ok(b"no") => "not synchronised by NTP",
             _ => "cannot tell whether NTP synchronises it",
         };
+
         self.say(
             Level::Warn,
             "clock",
@@ -363,6 +376,7 @@ impl Visit<'_> {
         {
             self.readable("authority", path);
         }
+
         self.limit(
             "authority",
             "LimitNOFILE",
@@ -373,6 +387,7 @@ impl Visit<'_> {
         if let Some(address) = config.monitor_listen {
             self.socket_unit("authority", "monitor_listen", address.get());
         }
+
         let state = self.data_directory("authority", &config.state_dir, 1_024, 0o077);
         let anchor = self.data_directory("authority", &config.anchor_dir, 1, 0o002);
         if state.is_some() && state == anchor {
@@ -394,6 +409,7 @@ impl Visit<'_> {
                     Some(site) => self.backup_folder(&site, Kind::Dta),
                     None => self.last_backup(&status),
                 }
+
                 if let Ok(chain) = manifest_chain(&socket) {
                     if let Some(site) = self.site() {
                         self.installed_vkey(&site, &chain);
@@ -461,6 +477,7 @@ impl Visit<'_> {
                 format!("{}{}", one.remedy(), status.unless_practice()),
             ),
         }
+
         self.hsms_of_the_authority(status);
         if let Some(ahead) = status.clock_difference {
             self.say(
@@ -470,6 +487,7 @@ impl Visit<'_> {
                 "correct it, then run `dta clock confirm`",
             );
         }
+
         for drill in status.drills.iter().filter(|drill| drill.overdue) {
             self.say(
                 Level::Warn,
@@ -485,6 +503,7 @@ impl Visit<'_> {
         let Ok(own) = std::env::current_exe() else {
             return;
         };
+
         let is_running = |path: &Path| {
             authority::sha256_of(path).is_ok_and(|hash| status.binary == Some(base::Hex(hash)))
         };
@@ -494,6 +513,7 @@ impl Visit<'_> {
                 "the authority runs the installed program, so no upgrade waits for a restart",
             );
         }
+
         self.say(
             Level::Warn,
             "program",
@@ -502,7 +522,7 @@ impl Visit<'_> {
         );
     }
 
-    /// For a D-TA without a backup folder.
+    /// Checks the age of the last backup of a D-TA that has no backup folder.
     fn last_backup(&mut self, status: &StatusReport) {
         match status
             .last_backup
@@ -543,6 +563,7 @@ impl Visit<'_> {
             );
             return None;
         };
+
         let missing = |error| {
             failed(format!("{shown}: {error}")).remedy_is(
                 "mount its disk; for a new D-TA, create it for the service's user, mode 0700",
@@ -576,6 +597,7 @@ impl Visit<'_> {
                 "run it as root",
             ),
         }
+
         let free = free.unwrap_or(0) >> 20;
         let what = format!("{shown} has {free} MiB free");
         match free < wanted_mib {
@@ -587,6 +609,7 @@ impl Visit<'_> {
             ),
             false => self.ok("disk", what),
         }
+
         Some(found.dev())
     }
 
@@ -597,6 +620,7 @@ impl Visit<'_> {
         else {
             return;
         };
+
         if !can_read(&name, path) {
             let remedy = format!(
                 "let group {name} read it and enter its parent directories, outside /home, /root, /tmp and /var/tmp"
@@ -629,6 +653,7 @@ impl Visit<'_> {
             .unit_values(role, "service", key)
             .pop()
             .and_then(|value| units::limit(&value));
+
         match set.or(getrlimit(resource).maximum) {
             Some(limit) if limit < needed => self.say(
                 Level::Warn,
@@ -649,6 +674,7 @@ impl Visit<'_> {
             stream.parse() == Ok(address)
                 || (address.ip().is_unspecified() && stream.parse() == Ok(address.port()))
         };
+
         if streams.iter().any(fits) {
             self.ok("socket unit", format!("{unit} listens on {address}"));
         } else if !streams.is_empty() {
@@ -732,7 +758,7 @@ impl Visit<'_> {
     }
 }
 
-/// Looks at a disk that may hang. If it does, the thread stays behind.
+/// Runs a probe that may hang, such as a read from a dead disk. On a timeout, the thread stays behind.
 fn in_time<T: Send + 'static>(look: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (done, outcome) = mpsc::channel();
     std::thread::spawn(move || done.send(look()).is_ok());

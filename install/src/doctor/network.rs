@@ -19,6 +19,7 @@ impl Visit<'_> {
         let Some(host) = listener.host().filter(|host| *host != "localhost") else {
             return;
         };
+
         let streams = self.unit_values(role, "socket", "ListenStream");
         let is_ipv4 = |stream: &String| matches!(stream.parse(), Ok(SocketAddr::V4(_)));
         if listen.ip() != Ipv4Addr::UNSPECIFIED || !streams.iter().all(is_ipv4) {
@@ -65,7 +66,8 @@ impl Visit<'_> {
         }
     }
 
-    /// For a verifier that has trouble with a D-TA: the operator's shell may know a way that the verifier does not.
+    /// For a verifier that cannot reach a D-TA: warns if the operator's shell has an outbound proxy that the verifier
+    /// lacks.
     pub(super) fn proxy_of_shell(&mut self, config: &verifier::Config) {
         let file = self.directory.join(SETTINGS);
         let customer = client::Config::load(&config.customer).ok();

@@ -1,6 +1,6 @@
-//! Finds what does not serve: failed units, listeners that do not answer, and an authority that cannot start.
+//! Finds outages: failed units, listeners that do not answer, and an authority that cannot start.
 //!
-//! Once a site has served, each of these is an outage, whether or not somebody has stopped the service on purpose.
+//! Once an instance has served, each of these is an outage, whether or not somebody has stopped the service on purpose.
 
 use std::net::SocketAddr;
 use std::path::{Path, absolute};
@@ -24,7 +24,8 @@ use crate::steps::START_WITH;
 const TOPIC: &str = "units";
 
 impl Visit<'_> {
-    /// A service that is down is only a next step in a new site, in a restore, and for a guided command.
+    /// The level for a service that is down. That is only a next step in a new instance, in a restore, and for a guided
+    /// command.
     pub(super) fn level_when_down(&self, has_served: bool) -> Level {
         if has_served && self.outage == Level::Fail && !self.is_being_restored() {
             Level::Fail
@@ -40,7 +41,7 @@ impl Visit<'_> {
             .unwrap_or_else(|_| format!("start `dta ROLE --config {etc}/ROLE.toml` for {roles}"))
     }
 
-    /// Whether systemd runs this site, and is not meant to start `role`.
+    /// Whether systemd runs this instance, and is not meant to start `role`.
     pub(super) fn is_disabled(&self, role: &str) -> bool {
         let mut ask = Command::new("systemctl");
         ask.args(["is-enabled", &self.unit(role, "service")]);
@@ -94,6 +95,7 @@ impl Visit<'_> {
             });
             format!("read its log, and start it with `{start}`")
         };
+
         self.say(level, "service", why, remedy);
     }
 
@@ -101,6 +103,7 @@ impl Visit<'_> {
         if !self.installed.is_some_and(|site| site.has_systemd()) {
             return;
         }
+
         let is_named = self.installed.is_some_and(|site| site.is_named());
         let pattern = self.unit(if is_named { "*" } else { "proxy" }, "*");
         let shown = Command::new("systemctl")
@@ -132,7 +135,7 @@ impl Visit<'_> {
         }
     }
 
-    /// Reports what an authority that is not running would refuse at its start. Returns whether there is such a thing.
+    /// Reports what would keep a stopped authority from starting. Returns whether it has found anything.
     pub(super) fn cannot_start(&mut self, config: &authority::Config) -> bool {
         let state = config.state_dir.clone();
         let anchor = config.anchor_dir.clone();
@@ -171,7 +174,8 @@ pub(super) fn silence(
         .err()
 }
 
-/// Whether the audit log shows an unlock. A log that is past its first shard is no new D-TA's either.
+/// Whether the audit log shows an unlock. A log that is past its first shard also counts, because the D-TA is not new
+/// then.
 pub(super) fn was_unlocked(config: &authority::Config) -> bool {
     let log = config.state_dir.join(AUDIT_DIR);
     let look = move || {
@@ -186,6 +190,7 @@ pub(super) fn was_unlocked(config: &authority::Config) -> bool {
         }
         Some(false)
     };
+
     // A log that cannot be read is no reason to excuse an outage.
     in_time(look).flatten().unwrap_or(true)
 }
@@ -193,10 +198,10 @@ pub(super) fn was_unlocked(config: &authority::Config) -> bool {
 /// The name of a unit with these properties, and how it has failed.
 fn failure(properties: &str) -> Option<(&str, &'static str)> {
     let value = |key| properties.lines().find_map(|line| line.strip_prefix(key));
-    // A tunnel's name is no site's.
+    // A tunnel's unit belongs to no instance, even if it has the same name.
     let unit = value("Id=").filter(|unit| !unit.starts_with("dta-tunnel@"))?;
 
-    // The servers restart without a limit, so systemd never calls most of their failures so.
+    // The servers restart without a limit, so systemd rarely marks them as failed.
     let is_restarted = value("SubState=")?.starts_with("auto-restart")
         || value("NRestarts=").is_some_and(|count| count != "0");
     match value("ActiveState=")? {
@@ -221,6 +226,7 @@ fn obstacle(state: &Path, anchor: &Path) -> Option<(String, &'static str)> {
             Hindrance::Failed.remedy(),
         ));
     }
+
     let journal = match Shard::open(&log).and_then(Shard::read) {
         Ok(journal) => journal,
         Err((file, error)) => {

@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 use super::{Level, Visit};
 
-/// What a relative path counts from.
+/// The directory against which a relative path is resolved.
 #[derive(Clone, Copy)]
 enum Start {
     File,
@@ -18,6 +18,7 @@ impl Visit<'_> {
         let table = base::text::read(file)
             .ok()
             .and_then(|text| base::text::parse(&text, str::parse::<Table>).ok());
+
         let mut from_file = Vec::new();
         for (key, value) in table.iter().flatten() {
             let values = match value.as_array() {
@@ -26,6 +27,7 @@ impl Visit<'_> {
                 Some(values) => values,
                 None => std::slice::from_ref(value),
             };
+
             for path in values.iter().filter_map(Value::as_str) {
                 match start(role, key, path) {
                     Some(Start::File) => from_file.push(format!("`{key}`")),
@@ -44,6 +46,7 @@ impl Visit<'_> {
                 }
             }
         }
+
         from_file.dedup();
         if !from_file.is_empty() {
             let (directory, keys) = (shown(&self.directory), from_file.join(", "));
@@ -62,6 +65,7 @@ fn start(role: &str, key: &str, value: &str) -> Option<Start> {
     ]
     .iter()
     .any(|ending| key.ends_with(ending));
+
     match (role, key) {
         _ if Path::new(value).is_absolute() => None,
         (_, "pin_file") if value.starts_with("$CREDENTIALS_DIRECTORY") => None,

@@ -1,4 +1,4 @@
-//! What a running site needs for its second day: a backup folder that is enough, a copy elsewhere, and monitoring.
+//! Checks what an instance needs in operation: a complete backup folder, an off-site backup, and monitoring.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -22,18 +22,21 @@ const SCRAPED_WITHIN: u64 = 3_600;
 const PATIENCE: Duration = Duration::from_secs(6);
 
 impl Visit<'_> {
-    /// `None` for files that are not laid out as `dta setup` does. The timers do not know those either.
+    /// The instance under check. `None` for files that are not laid out as by `dta setup`, which the timers do not know
+    /// either.
     pub(super) fn site(&self) -> Option<Site> {
         self.installed
             .filter(|site| cli_support::name(&site.name).is_ok())
             .cloned()
     }
 
-    /// If both `backup` and `copy` are ok, the copy restores every key, customer and holder that the site has.
+    /// Checks the backup folder and the off-site backup. If both findings are ok, the off-site backup restores every
+    /// key, customer and holder of the instance.
     pub(super) fn backup_folder(&mut self, site: &Site, kind: Kind) {
         let present = Present::of(site, kind);
         let path = site.folder(kind);
         let shown = path.display().to_string();
+
         let Some(folder) = in_time(move || Folder::read(&path, present)) else {
             return self.say(
                 Level::Fail,
@@ -65,6 +68,7 @@ impl Visit<'_> {
                 "replace it with the program in docs/guide/site/backup.md",
             );
         }
+
         if let Some(file) = recovery_key::left_behind(site) {
             let what = format!(
                 "the recovery key is still on this machine, in {}",
@@ -79,12 +83,14 @@ impl Visit<'_> {
         }
     }
 
-    /// The nightly check of the log should not take the authority's word for its key.
+    /// Checks the installed verifier key, without which the nightly check of the log trusts the key that the authority
+    /// reports.
     pub(super) fn installed_vkey(&mut self, site: &Site, chain: &ManifestChain) {
         let file = site.etc(VKEY);
         let in_force = verifier_of_all(chain, &chain.current().node_keys[0]);
         let shown = file.display();
         let remedy = format!("copy {VKEY} from the records of the last ceremony to {shown}");
+
         match read_vkey(&file) {
             Some(key) if key.covers(&in_force) => {}
             _ if !file.exists() => self.say(
@@ -112,6 +118,7 @@ impl Visit<'_> {
                 "set it (docs/guide/site/monitoring.md)",
             );
         };
+
         match seconds_since_scrape(address) {
             Some(seconds @ ..SCRAPED_WITHIN) => {
                 self.ok("monitoring", format!("/metrics was read {seconds} s ago"))
@@ -146,6 +153,7 @@ impl Folder {
                 present.judge(stamp, path),
             ))
         };
+
         Self {
             is_closed: path
                 .read_dir()
@@ -165,6 +173,7 @@ impl Folder {
         let path = site.folder(kind);
         let shown = path.display();
         let mut remedy = format!("dta backup {}{}", site.name, site.root_flag());
+
         let (level, what) = match self.made {
             None => (
                 Level::Warn,
@@ -215,6 +224,7 @@ impl Folder {
         };
         let is_under_way =
             || copy::unit(site).is_some_and(|unit| unit_state(&unit) == "activating");
+
         let (level, what) = match self.copied {
             None => (
                 Level::Warn,
@@ -241,7 +251,7 @@ impl Folder {
         (level, what, remedy)
     }
 
-    /// `renewal` is the remedy that writes a new stamp.
+    /// The finding for a backup of unknown freshness. `renewal` is the remedy that writes a new stamp.
     fn unknown(&self, kind: Kind, renewal: String) -> Verdict {
         let remedy = match (self.present.fingerprint, kind) {
             (Some(_), _) => renewal,
@@ -250,6 +260,7 @@ impl Folder {
             }
             (None, Kind::Login) => "run it as root".to_owned(),
         };
+
         let what = format!("cannot tell whether the last one has {}", last_change(kind));
         (Level::Warn, what, remedy)
     }

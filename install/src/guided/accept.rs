@@ -57,6 +57,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
     let out = Destination::new(args.out.as_deref(), Armoured::LoginAnswer)?;
     let request = steps::read(&args.request, Request::from_armour)?;
     let site = args.socket.laid_out()?;
+
     let proxy = site
         .as_ref()
         .and_then(|site| Listener::of(&site.directory(), "proxy"));
@@ -68,6 +69,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
             .as_ref()
             .is_none_or(|chain| is_trusted(chain, ca).unwrap_or(false))
     };
+
     let recorded = site.as_ref().and_then(crate::certificate::recorded_ca);
     let ca = (args.ca_file.clone()).or_else(|| site.as_ref().and_then(ca_of_proxy));
     let pem = ca
@@ -76,6 +78,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
         .transpose()?
         .as_deref()
         .map(pem_of);
+
     let is_known = is_known_by(ca.as_deref());
     if !is_known {
         print_wrapped(
@@ -84,6 +87,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
              certificate with --ca-file.",
         );
     }
+
     let report = register(args, &request, site.as_ref())?;
     if let Some((site, file)) = site
         .as_ref()
@@ -93,6 +97,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
         // An operator who is not root cannot record it, and passes it again next time.
         let _ = crate::certificate::record_ca(site, &file);
     }
+
     let answer = Answer {
         v: Version1,
         request: request.hash(),
@@ -100,6 +105,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
         ca: pem,
         trial: site.is_some_and(|site| site.active_hsm_instance().is_trial()),
     };
+
     if is_json() {
         return print_json(&serde_json::json!({
             "customer": report.name,
@@ -107,6 +113,7 @@ pub fn accept(args: &AcceptArgs) -> Result {
             "sha256": answer.hash(),
         }));
     }
+
     out.write(&answer.to_armour())?;
     print_wrapped(
         "",
@@ -121,6 +128,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
     let (socket, key) = (&args.socket, request.signing_key()?);
     let name = args.name.as_ref().unwrap_or(&request.customer).to_string();
     let show = || socket.call::<CustomerReport>(Op::CustomerShow { name: name.clone() });
+
     // The registry has no place for the login's address, so a copy of the accepted request remembers it.
     let copy = site.map(|site| site.etc(&format!("{name}.request")));
     let accepted = copy.as_deref();
@@ -131,6 +139,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
     let others = other_keys(customer.as_ref(), &key.keyid());
     let in_force = customer.map(|customer| serving_policy(customer, &key.keyid()));
     let in_force = in_force.transpose()?;
+
     let changes_policy = in_force
         .as_ref()
         .is_none_or(|policy| *policy != granting(request, policy.clone()));
@@ -138,13 +147,15 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
         console::say(&format!(
             "This login is the customer {name} already, and nothing is changed."
         ));
-        // Whoever sent this request first may have been the borrower of its key.
+        // The first sender of this request may have been somebody else, who had added its public key to their own
+        // customer.
         warn_of(&others, &name);
         return show();
     }
 
     describe(request, &name, accepted.as_ref(), in_force.as_ref())?;
     warn_of(&others, &name);
+
     // Without a copy, the request may well be the one that was accepted. A script may repeat that without --yes.
     let may_be_repeated = others.is_empty() && !changes_policy && accepted.is_none();
     if may_be_repeated && !args.yes && !console::can_ask() {
@@ -165,6 +176,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
             lift_key_pem: None,
         })?;
     }
+
     // Another operator may have changed the customer while the question was open.
     let policy = serving_policy(show()?, &key.keyid())?;
     let granted = granting(request, policy.clone());
@@ -175,6 +187,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
         })?;
     }
     console::say(&format!("The customer {name} is registered."));
+
     // The answer is due whether or not the copy succeeds.
     if let Some(file) = &copy
         && let Err(error) = files::replace(file, request.to_armour().as_bytes(), Privacy::Public)
@@ -182,6 +195,7 @@ fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result
         let warning = format!("no copy of the request is kept to compare the next with: {error}");
         print_wrapped("warning: ", &warning);
     }
+
     // No earlier backup has the new master key, or the new policy. A backup folder gets them when the command ends.
     if changes_policy && site.is_none() {
         print_wrapped("", "Make a backup now, with `dta backup --out FILE`.");
@@ -238,9 +252,11 @@ fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
             && key.not_before.is_none_or(|from| from <= now)
             && key.not_after.is_none_or(|until| now < until)
     });
+
     let refusal = |what: String, remedy: &str| {
         Err(conflict(format!("{what}, so the request gets no answer")).remedy_is(remedy))
     };
+
     let Some(key) = key else {
         let what = format!("this key of the customer {name} is revoked or not valid now");
         return refusal(what, NEW_KEY);
@@ -249,6 +265,7 @@ fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
         let what = format!("this key of the customer {name} lacks the role {role}");
         return refusal(what, NEW_KEY);
     }
+
     if customer.status == CustomerStatus::Suspended {
         let remedy = format!("to serve it again, run `dta customer resume {name}`");
         return refusal(format!("the customer {name} is suspended"), &remedy);
@@ -259,10 +276,11 @@ fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
             format!("to allow it, add it to `operations` with `dta customer policy set {name}`");
         return refusal(what, &remedy);
     }
+
     Ok(policy)
 }
 
-/// `policy` with what a request decides. All other settings are the operator's.
+/// `policy` with the settings that a request decides. All other settings are the operator's.
 fn granting(request: &Request, policy: Policy) -> Policy {
     Policy {
         permit_window_days: request.permit_window_days,
@@ -286,6 +304,7 @@ fn describe(
         key: _,
         permit_window_days,
     } = request;
+
     let issuer = issuer.as_str();
     let heading = match in_force {
         None => format!("The login at {issuer} asks to become a customer."),
@@ -307,19 +326,24 @@ fn describe(
         1 => "for today only".to_owned(),
         days => format!("for up to {days} days, today included"),
     };
+
     if in_force.is_some() {
         let before = accepted.map_or("not on record", |earlier| earlier.issuer.as_str());
         line("address", issuer, Some(before));
     }
+
     let before = in_force.and(accepted).map(|one| named(&one.customer));
     line("name", &named(customer), before.as_deref());
     line("signing key", &request.signing_key()?.keyid(), None);
     line("roles", &ROLES.map(|it| it.to_string()).join(", "), None);
+
     let before = in_force.map(|policy| permits(policy.permit_window_days));
     line("permits", &permits(*permit_window_days), before.as_deref());
+
     let is_lax = in_force.is_some_and(|it| it.require_sealed != Operation::ALL.into());
     let before = is_lax.then_some("not always sealed");
     line("replies", "always sealed to the caller", before);
+
     print_hash("sha256", &request.hash().0);
     Ok(())
 }

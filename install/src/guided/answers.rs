@@ -31,7 +31,7 @@ pub(super) fn request_of(site: &Site) -> Result<Request> {
     steps::read(&site.etc(REQUEST_FILE), Request::from_armour)
 }
 
-/// One answer of each D-TA, all to this login's request.
+/// Reads one answer from each D-TA, and checks that all answer this login service's request.
 pub(super) fn read(site: &Site, files: &[PathBuf]) -> Result<Vec<Received>> {
     if files.is_empty() {
         return Ok(Vec::new());
@@ -39,7 +39,7 @@ pub(super) fn read(site: &Site, files: &[PathBuf]) -> Result<Vec<Received>> {
     read_for(&request_of(site)?, "dta login request", files)
 }
 
-/// One answer of each D-TA, all to `request`, which `command` prints.
+/// Reads one answer from each D-TA, and checks that all answer `request`, which `command` prints.
 pub(super) fn read_for(
     request: &Request,
     command: &str,
@@ -49,6 +49,7 @@ pub(super) fn read_for(
     for file in files {
         let (answer, shown) = (steps::read(file, Answer::from_armour)?, file.display());
         let dta = answer.dta()?;
+
         if answer.request != request.hash() {
             return Err(
                 refused(format!("{shown} answers another request")).remedy_is(format!(
@@ -63,6 +64,7 @@ pub(super) fn read_for(
             ))
             .remedy_is("pass one answer from each D-TA"));
         }
+
         let file = file.clone();
         answers.push(Received { file, answer, dta });
     }
@@ -87,11 +89,12 @@ pub(super) fn name_and_address(dta: &DtaPins) -> String {
     format!("{} at https://{}", dta.name, dta.endpoint.public_authority)
 }
 
-/// A client's usual remedy is to edit `customer.toml`. Here that file comes from the answers.
+/// Replaces the client's usual remedy, which is to edit `customer.toml`. Here that file is generated from the answers.
 pub(super) fn explained(error: Error) -> Error {
     let Some(ClientError::Dta { source, .. }) = error.downcast_ref() else {
         return error;
     };
+
     let remedy = match **source {
         DtaError::Connect(_) | DtaError::Timeout(_) | DtaError::Http(_) => {
             "check that this machine reaches that D-TA at the address above, and run the same command again"

@@ -1,7 +1,7 @@
-//! `dta login change`: a further D-TA, one in the place of another, or a D-TA's new address, CA or node key.
+//! `dta login change`: adds or replaces a D-TA, or takes a D-TA's new address, CA or node key.
 //!
-//! It keeps no record of its own. `customer.toml` shows what is left to do, and `dta request split` resumes by itself.
-//! Answers to a request for new keys go to [`new_keys`].
+//! The command keeps no record of its own. `customer.toml` shows what is left to do, and `dta request split` resumes by
+//! itself. Answers to a request for new keys go to [`new_keys`].
 
 use std::path::{Path, PathBuf};
 
@@ -97,6 +97,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
         moved.extend(has_moved(&change.config.customer, one)?.then_some(one));
     }
     let leaving = change.leaving(&pinned, &args.remove, &answers)?;
+
     let in_force = pinned.together.group().map(|group| group.threshold());
     let parties = pinned
         .together
@@ -122,6 +123,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
         leaving
             .iter()
             .for_each(|name| console::say(&format!("{name} leaves.")));
+
         if splits {
             print_wrapped(
                 "",
@@ -131,6 +133,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
                 ),
             );
         }
+
         let question = match moved.is_empty() && new.is_empty() {
             true => "Make this change?",
             false => "Has each operator read the same words to you, and do you make this change?",
@@ -141,19 +144,23 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
             "nothing was changed; if the words differ, ask for that answer again",
         )?;
     }
+
     moved.iter().try_for_each(|one| change.repin(one))?;
     if splits {
         heading(2, 4, "the split");
         let files = Vec::from_iter(new.iter().map(|one| &one.file));
         change.split(&files, &leaving, threshold)?;
     }
+
     if !splits && moved.is_empty() && in_force.is_none() && args.answers.is_empty() {
         return Err(
             usage("there is nothing to change").remedy_is("pass the answer of a further D-TA")
         );
     }
+
     heading(3, 4, "the login");
     change.put_in_force()?;
+
     if splits || moved.is_empty() && in_force.is_some() && !change.is_finished() {
         heading(4, 4, "the finish");
         // This run has not shown the split, and `dta request split` may have made it.
@@ -162,6 +169,7 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
         }
         change.finish()?;
     }
+
     change.announce()
 }
 
@@ -176,7 +184,7 @@ pub(super) fn meaning(threshold: u8) -> String {
     )
 }
 
-/// Whether the answer of a member says something else about it than `customer` does.
+/// Whether a member's answer has another address, CA or node key than the file `customer`.
 pub(super) fn has_moved(customer: &Path, answer: &Received) -> Result<bool> {
     let sections = settings::read(customer)?
         .to_string()
@@ -192,6 +200,7 @@ pub(super) fn has_moved(customer: &Path, answer: &Received) -> Result<bool> {
     else {
         return Ok(true);
     };
+
     let new = answer.answer.table()?;
     let ca_file = old.get("ca_file").and_then(|file| file.as_str());
     let ca =
@@ -200,6 +209,7 @@ pub(super) fn has_moved(customer: &Path, answer: &Received) -> Result<bool> {
         .transpose()?
         .as_deref()
         .map(server_support::certificates::pem_of);
+
     let mut keys = ADDRESS.into_iter().filter(|key| *key != "ca_file");
     Ok(ca != answer.answer.ca || keys.any(|key| old.get(key) != new.get(key)))
 }
@@ -243,6 +253,7 @@ impl<'a> Change<'a> {
                 .find(|dta| dta.name == name)
                 .map(|dta| dta.authority)
         };
+
         let mut leaving = Vec::new();
         for name in names {
             let was = before.as_ref().ok().and_then(|before| named(before, name));
@@ -263,16 +274,18 @@ impl<'a> Change<'a> {
                 }
             }
         }
+
         Ok(leaving)
     }
 
-    /// Takes what the answer says about its D-TA, once that D-TA has answered so.
+    /// Pins the address, CA and node keys from the answer, once a call to the D-TA has succeeded with them.
     fn repin(&self, received: &Received) -> Result {
         let (file, directory) = (
             &self.config.customer,
             self.config.customer.with_file_name(""),
         );
         let new = settings::document(&received.answer.section(&directory, &[])?.to_string())?;
+
         let mut document = settings::read(file)?;
         let sections = document["dta"]
             .as_array_of_tables_mut()
@@ -287,6 +300,7 @@ impl<'a> Change<'a> {
         let section = sections
             .next()
             .ok_or_else(|| failed(format!("{} has no [[dta]] table for it", file.display())))?;
+
         for key in ADDRESS {
             match new.get(key) {
                 Some(value) => section[key] = value.clone(),
@@ -294,13 +308,15 @@ impl<'a> Change<'a> {
             }
         }
         drop(sections);
+
         let text = document.to_string();
         let mut trial = client::Config::parse(&text, &directory).map_err(failure::config)?;
         let name = received
             .member_of(&trial)
             .map(|dta| dta.name.clone())
             .unwrap_or_default();
-        // Whether its log is still the old one is another question, for `dta login accept-log`.
+
+        // Whether the D-TA's log is still the old one is a separate question, for `dta login accept-log`.
         let scratch = tempfile::tempdir().map_err(failed)?;
         trial.seen_dir = scratch.path().to_owned();
         let client = Client::new(trial).map_err(failure::client)?;
@@ -308,6 +324,7 @@ impl<'a> Change<'a> {
         survey
             .and_then(Survey::answered)
             .map_err(|error| answers::explained(failure::client(error)))?;
+
         Ok(base::files::replace_like(file, text.as_bytes(), file)?)
     }
 
@@ -330,6 +347,7 @@ impl<'a> Change<'a> {
                 .with("--server-share", [&self.config.server_share])
                 .run()
         };
+
         split()?;
         // The first run has only completed the record of a split that was killed at its very end.
         match std::fs::read(&self.config.customer).ok() == before {
@@ -338,11 +356,12 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// An earlier backup pins keys that the finish wipes.
+    /// Reloads the verifier and creates a backup, because earlier backups pin keys that the finish wipes.
     pub(super) fn put_in_force(&self) -> Result {
         ask::<()>(&self.config, &Order::Reload)?;
         console::say("The verifier has reloaded its configuration.");
         backup::make(self.site, Kind::Login)?;
+
         let status: Status = ask(&self.config, &Order::Status)?;
         if status.cluster.is_some_and(|cluster| !cluster.agrees()) {
             return Err(conflict("other machines of this login still have the old configuration").remedy_is(format!(
@@ -353,7 +372,8 @@ impl<'a> Change<'a> {
         Ok(())
     }
 
-    /// A login that came back from an earlier copy would pin keys that the finish has wiped.
+    /// Fails if the off-site backup is outdated. A login service restored from it would pin keys that the finish has
+    /// wiped.
     pub(super) fn expect_a_copy(&self) -> Result {
         match backup::have_keys_left(self.site) {
             Some(true) => {}
@@ -374,7 +394,7 @@ impl<'a> Change<'a> {
         Ok(())
     }
 
-    /// Whether the record of the last split says so.
+    /// Whether the journal of the last split says that it is finished.
     pub(super) fn is_finished(&self) -> bool {
         let record = std::fs::read(self.config.customer.with_added_extension("split"));
         let record = serde_json::from_slice::<serde_json::Value>(&record.unwrap_or_default());
@@ -390,7 +410,8 @@ impl<'a> Change<'a> {
         )
     }
 
-    /// It asks nothing: the old keys were in use until the reload, and the operator has agreed to their end.
+    /// Finishes the split without asking: the reload has taken the old keys out of use, and the operator has agreed to
+    /// wipe them.
     pub(super) fn finish(&self) -> Result {
         self.expect_a_copy()?;
         self.split_command("request split --finish")?
@@ -405,6 +426,7 @@ impl<'a> Change<'a> {
         if is_json() {
             return print_json(&serde_json::json!({ "dtas": names, "threshold": threshold }));
         }
+
         let needed = threshold.map_or("all".to_owned(), |threshold| format!("any {threshold}"));
         print_wrapped(
             "",

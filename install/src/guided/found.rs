@@ -1,4 +1,4 @@
-//! `dta found`: from an installed package to an unlocked D-TA.
+//! `dta found`: guides the operator from an installed package, through the initial key ceremony, to an unlocked D-TA.
 
 use std::fs::File;
 use std::net::ToSocketAddrs;
@@ -71,6 +71,7 @@ pub fn found(mut args: FoundArgs) -> Result {
     args.listener.is_guided = true;
     let site = Site::new(&args.name, &args.place.root, Kind::Dta.users())?;
     let founding = Founding::new(&site, &args)?;
+
     if let Some((wanted, proxy)) = args.dta.public_authority.as_ref().zip(proxy_of(&site))
         && *wanted != proxy.public_authority
     {
@@ -80,6 +81,7 @@ pub fn found(mut args: FoundArgs) -> Result {
         );
         return Err(conflict(what).remedy_is(RENAMING));
     }
+
     let is_founded = site.usual_state(Kind::Dta).join("state.db").exists();
     if is_founded {
         console::say(&format!("The D-TA {} has been founded already.", site.name));
@@ -88,20 +90,25 @@ pub fn found(mut args: FoundArgs) -> Result {
         expect_no_past(&site)?;
         heading(1, 5, "this machine");
         founding.set_up()?;
+
         heading(2, 5, "the holders and the plan");
         let approvals = founding.planning().agree()?;
         founding.expect_use_of_flags()?;
+
         heading(3, 5, "the ceremony");
         founding.ceremony(&approvals)?;
     }
+
     if site.etc(FOUNDING).exists() || args.plan.is_some() || args.out.is_some() {
         founding.verify()?;
     }
+
     heading(4, 5, "the services");
     let target = Kind::Dta.target(&site.name);
     steps::start(&site, &[&target], &["hsm", "authority", "proxy"], || {
         founding.socket.status().is_ok()
     })?;
+
     heading(5, 5, "the unlock");
     let unlock = Unlock {
         socket: &founding.socket,
@@ -110,6 +117,7 @@ pub fn found(mut args: FoundArgs) -> Result {
         new_log: None,
     };
     unlock.run()?;
+
     if Stamp::Made.age(&site.folder(Kind::Dta)).is_none() {
         backup::make(&site, Kind::Dta)?;
     }
@@ -117,7 +125,8 @@ pub fn found(mut args: FoundArgs) -> Result {
     founding.announce()
 }
 
-/// Only an authority that has run writes an anchor. So its state is lost, or its disk is not mounted.
+/// Refuses to initialise a D-TA that has an anchor. Only an authority that has run writes one, so its state is lost, or
+/// its disk is not mounted.
 fn expect_no_past(site: &Site) -> Result {
     let Ok(config) = server_support::config::load::<authority::Config>(&site.config("authority"))
     else {
@@ -126,6 +135,7 @@ fn expect_no_past(site: &Site) -> Result {
     if entries(&config.anchor_dir).is_empty() {
         return Ok(());
     }
+
     let (name, state) = (&site.name, config.state_dir.display());
     Err(conflict(format!(
         "the D-TA {name} has run before, but {state} has no state.db"
@@ -154,6 +164,7 @@ impl<'a> Founding<'a> {
             true => pair_up(keys, &args.passphrase_files, order)?,
             false => Vec::new(),
         };
+
         let or_named = |given: &Option<PathBuf>, ending| {
             given
                 .clone()
@@ -175,6 +186,7 @@ impl<'a> Founding<'a> {
             !self.site.etc("softhsm2.conf").exists() || !entries(&self.site.tokens()).is_empty();
         let has_chain = proxy_of(self.site)
             .is_some_and(|proxy| proxy.tls_cert.exists() && proxy.tls_key.exists());
+
         if self.site.etc("pin").exists() && has_token && has_chain {
             self.apply_flags(false)?;
             let directory = self.site.directory();
@@ -182,6 +194,7 @@ impl<'a> Founding<'a> {
         } else {
             set_up_dta(self.site, &self.args.dta, &self.args.listener)?;
         }
+
         self.show_address();
         if self.site.is_trial() {
             print_wrapped("TRIAL: ", TRIAL);
@@ -189,7 +202,7 @@ impl<'a> Founding<'a> {
         steps::try_hsm(self.site)
     }
 
-    /// For a machine that an earlier run has set up.
+    /// Applies the flags to a machine that an earlier run has set up.
     fn apply_flags(&self, is_founded: bool) -> Result {
         let FoundArgs {
             dta,
@@ -197,6 +210,7 @@ impl<'a> Founding<'a> {
             people,
             ..
         } = self.args;
+
         if is_founded && (*people != PeopleArgs::default() || self.args.so_pin_file.is_some()) {
             if !self.plan.exists() {
                 let what = format!(
@@ -209,6 +223,7 @@ impl<'a> Founding<'a> {
             }
             self.expect_use_of_flags()?;
         }
+
         dta.apply(self.site, is_founded)?;
         listener.apply(self.site, "proxy", is_founded)
     }
@@ -246,7 +261,8 @@ impl<'a> Founding<'a> {
         }
     }
 
-    /// A mistyped name would otherwise show only when the first customer calls.
+    /// Prints the public address, and warns if it does not resolve. A mistyped name would otherwise show only when the
+    /// first customer calls.
     fn show_address(&self) {
         let Some(proxy) = proxy_of(self.site) else {
             return;
@@ -255,6 +271,7 @@ impl<'a> Founding<'a> {
             proxy.public_authority.as_str(),
             proxy.public_authority.host(),
         );
+
         console::say(&format!("Customers call it at https://{address}."));
         if (host.as_str(), 0).to_socket_addrs().is_err() {
             print_wrapped(
@@ -272,6 +289,7 @@ impl<'a> Founding<'a> {
             return Err(conflict(format!("{} exists already", file.display()))
                 .remedy_is("find out whose it is. Move it away, or name another --out"));
         }
+
         let lock = File::create(&marker).map_err(at(&marker))?;
         if lock.try_lock().is_err() {
             return Err(
@@ -281,6 +299,7 @@ impl<'a> Founding<'a> {
         }
         // The ceremony inherits the lock, since it may outlive this process.
         rustix::io::fcntl_setfd(&lock, FdFlags::empty()).map_err(failed)?;
+
         self.put_leftovers_aside()?;
         Dta::new("ceremony run")?
             .arg(&self.plan)
@@ -294,7 +313,7 @@ impl<'a> Founding<'a> {
             .run()
     }
 
-    /// What is there of the files that a ceremony writes.
+    /// The existing files that an earlier ceremony may have written.
     fn leftovers(&self) -> Vec<PathBuf> {
         let is_ours = |file: &PathBuf| {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -302,6 +321,7 @@ impl<'a> Founding<'a> {
                 || name.starts_with(&format!("{}-", self.site.name))
                     && (name.ends_with(".share") || name.contains(".paper"))
         };
+
         let mut left = entries(&self.site.usual_state(Kind::Dta));
         left.extend(entries(&self.out).into_iter().filter(is_ours));
         left
@@ -312,6 +332,7 @@ impl<'a> Founding<'a> {
         let Some(aside) = steps::put_aside(self.site, self.leftovers())? else {
             return Ok(());
         };
+
         let note = format!(
             "An earlier ceremony was killed before it had founded the D-TA. Its files are now in {}, and its shares \
              open nothing. It may have left keys on the HSM token too, which the vendor's tool can remove.",
@@ -337,6 +358,7 @@ impl<'a> Founding<'a> {
                 marker.display()
             )));
         }
+
         steps::verify_records(&self.out, &self.plan)?;
         ceremony::cli::last_plan::keep(self.site, 1, &files::read_text(&self.plan, LONGEST_FILE)?);
 
@@ -359,6 +381,7 @@ impl<'a> Founding<'a> {
                 "out": self.out,
             }));
         }
+
         let kind = if is_trial { "trial D-TA" } else { "D-TA" };
         console::say(&format!("\nThe {kind} {name} is unlocked."));
         self.show_address();
@@ -369,6 +392,7 @@ impl<'a> Founding<'a> {
                 self.out.display()
             ),
         );
+
         backup::say_what_to_keep(self.site, Kind::Dta);
         steps::say_what_is_open(self.site);
         print_wrapped(

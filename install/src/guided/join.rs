@@ -1,4 +1,4 @@
-//! `dta customer join --wait`: after the join, waits for this D-TA's part, and backs it up.
+//! `dta customer join --wait`: after the join, waits for this D-TA's threshold share, and backs it up.
 
 use std::time::Duration;
 
@@ -25,11 +25,13 @@ pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
     if !wait {
         return run_join(join);
     }
+
     let (socket, name) = (&join.socket, || join.name.clone());
     let site = socket.laid_out()?.ok_or_else(|| {
         usage("--wait needs a D-TA that `dta found` or `dta setup` has laid out")
             .remedy_is("leave it out, and run `dta backup` once the customer has its new file")
     })?;
+
     let has_a_new_part = || -> Result<bool> {
         let customer: CustomerReport = socket.call(Op::CustomerShow { name: name() })?;
         let mut served = customer
@@ -39,13 +41,15 @@ pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
         Ok(served.any(|key| key.part.is_some_and(|part| part.finished_at.is_none())))
     };
     let split = || socket.call::<SplitReport>(Op::SplitGet { name: name() });
-    // The part may have come after an earlier run was stopped.
+
+    // The threshold share may have arrived after an earlier run was stopped.
     if split()? != SplitReport::default() || !has_a_new_part()? {
         run_join(join)?;
         console::say(
             "Waiting for the other members. If you stop this, run the same command again.",
         );
     }
+
     while let Some(joined) = split()?.joined {
         if joined.must_deal && joined.consent.is_none() {
             return Err(
@@ -54,10 +58,12 @@ pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
         }
         std::thread::sleep(LOOK_EVERY);
     }
+
     if !has_a_new_part()? {
         return Err(conflict("the split has ended without a part for this D-TA")
             .remedy_is("ask the customer what has happened"));
     }
+
     console::say("This D-TA has its part.");
     backup::make(&site, Kind::Dta).map(drop)
 }

@@ -28,7 +28,7 @@ pub(super) const WAITING_KEY: &str = "signing-key.new";
 #[serde(deny_unknown_fields)]
 pub(super) struct KeyChange {
     v: Version1,
-    /// Stands in the names of the new customer and of the new files. A login's first keys count as 1.
+    /// The number in the names of the new customer and of the new files. A login service's first keys count as 1.
     pub(super) number: u32,
     pub(super) made: Seconds,
     pub(super) request: Request,
@@ -40,9 +40,9 @@ pub(super) struct KeyChange {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Agreed {
-    /// Tells the same command, run again, from a later change of D-TAs whose answers name the same request.
+    /// A hash of the command. It tells a repeated run from a later change of D-TAs whose answers name the same request.
     pub(super) command: Hash,
-    /// Of the group that the new D-TAs are to form.
+    /// The threshold of the group that the new D-TAs are to form.
     pub(super) threshold: Option<u8>,
     pub(super) to_suspend: Vec<Unsuspended>,
     /// When the theft may have happened. The devices that were added since are revoked.
@@ -57,7 +57,7 @@ pub(super) struct Agreed {
 pub(super) struct Unsuspended {
     pub(super) dta: String,
     pub(super) customer: String,
-    /// Whether the D-TA took the old signing key then. Otherwise it was away, or had revoked that key.
+    /// Whether the D-TA accepted the old signing key then. Otherwise it was unreachable, or had revoked that key.
     pub(super) was_served: bool,
 }
 
@@ -84,7 +84,7 @@ impl Unsuspended {
 }
 
 impl Agreed {
-    /// The devices that a thief may have added, at a verifier that has the new keys.
+    /// The devices that an attacker may have added, at a verifier that has the new keys.
     pub(super) fn suspects<'a>(&self, config: &'a Config) -> Suspects<'a> {
         Suspects {
             config,
@@ -104,6 +104,7 @@ impl KeyChange {
         if !file.exists() {
             return Ok(None);
         }
+
         let read = serde_json::from_str(&files::read_json(&file, LONGEST_FILE)?);
         read.map(Some).map_err(|error| {
             failed(format!("{} is damaged: {error}", file.display())).remedy_is(
@@ -112,7 +113,7 @@ impl KeyChange {
         })
     }
 
-    /// Keeps a new request and its signing key, in the place of any earlier one.
+    /// Stores a new request and its signing key, replacing any earlier one.
     pub(super) fn ask(
         site: &Site,
         number: u32,
@@ -161,7 +162,7 @@ impl KeyChange {
         self.waiting_key(site).is_some() && !self.is_in_force(site)
     }
 
-    /// Whether the site's files name the new keys.
+    /// Whether the instance's files name the new keys.
     pub(super) fn is_in_force(&self, site: &Site) -> bool {
         let config = Config::read(&site.config("verifier")).ok();
         let pinned = config.and_then(|config| client::Config::load(&config.customer).ok());
@@ -170,7 +171,8 @@ impl KeyChange {
             .is_some_and(|key| self.asks_with(&key))
     }
 
-    /// Whether the first sign of a thief is younger than the request, whose key may then be in the thief's copy.
+    /// Whether the first sign of a compromise is later than the request, so that the attacker may have copied its key
+    /// too.
     pub(super) fn may_be_stolen(&self, status: Option<&Status>) -> bool {
         let logs = status.and_then(|status| status.logs.as_ref());
         let unknown = logs.iter().flat_map(|logs| &logs.findings.unknown);
@@ -178,7 +180,7 @@ impl KeyChange {
         first.is_some_and(|first| first > self.made)
     }
 
-    /// Only the operator knows when a copy was made that has raised no alarm.
+    /// A note about the pending key's age. Only the operator can know of a compromise that has raised no alarm.
     pub(super) fn age(&self, site: &Site) -> String {
         format!(
             "the new signing key is from {}. If somebody may have copied the login's directory since, remove {}, and \

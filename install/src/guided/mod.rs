@@ -1,6 +1,6 @@
-//! The guided way to a login: `dta found` at each D-TA, then `dta login request`, `dta customer accept` and `dta login start`.
-//! A further D-TA goes the same way, with `dta login change` and `dta customer join`. So do new keys, with
-//! `dta login request --new-keys`.
+//! The guided commands. To set up a login service: `dta found` at each D-TA, then `dta login request`,
+//! `dta customer accept` and `dta login start`. A further D-TA is added in the same way, with `dta login change` and
+//! `dta customer join`. So are new keys, with `dta login request --new-keys`.
 //!
 //! Each command looks at what exists and does the rest, so it can be stopped and run again. Its steps are the commands of
 //! the manual, and it shows them as it runs them.
@@ -98,6 +98,7 @@ impl<'a> Destination<'a> {
             print!("{text}");
             return Ok(());
         };
+
         // The file may have appeared while a question was open.
         self.expect_replaceable()?;
         Ok(files::replace(file, text.as_bytes(), Privacy::Public)?)

@@ -63,6 +63,7 @@ pub(super) fn meant_by(site: &Site, args: &ChangeArgs) -> Result<Option<KeyChang
                     ),
                 );
             }
+
             // The answers may be long gone when the time of a theft comes out.
             let names_the_theft = is_bare && args.since.is_some();
             is_repeated || names_the_theft || !agreed.is_finished
@@ -95,6 +96,7 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
         _ => switch(site, &mut key_change, args)?,
     };
     key_set::settle(site)?;
+
     let config = Config::read(&site.config("verifier"))?;
     let was_stolen = config.previous.as_ref().is_some_and(|old| old.new_pin);
     if args.stolen && !was_stolen {
@@ -108,6 +110,7 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
     if args.since.is_some() && args.since != agreed.stolen_since {
         agreed.stolen_since = args.since;
         ask::<()>(&config, &Order::Reload)?;
+
         console::before_a_question(!args.yes);
         agreed.suspects(&config).preview()?;
         confirm(
@@ -127,12 +130,14 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
         files::replace(&site.etc(REQUEST_FILE), request.as_bytes(), Privacy::Public)?;
     }
     raw::remove_if_there(&site.etc(WAITING_KEY)).map_err(at(&site.etc(WAITING_KEY)))?;
+
     await_the_site(site, &config)?;
     if was_stolen {
         let suspects = agreed.suspects(&config);
         suspects.revoke()?;
         suspects.report()?;
     }
+
     if site.etc(OLD_KEYS).exists() {
         // Without the old keys, the login cannot see who else uses them.
         let unwatched = agreed.to_suspend.iter().map(Unsuspended::name);
@@ -143,6 +148,7 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
         key_set::delete_old(site)?;
         console::say("The old private keys are deleted. That backup has them.");
     }
+
     ask::<()>(&config, &Order::Reload)?;
     let in_use = key_change.request.signing_key()?.keyid();
     end_the_alarm(&config, &in_use, was_stolen && !agreed.is_finished, &agreed)?;
@@ -159,6 +165,7 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
         change.put_in_force()?;
         change.finish()?;
     }
+
     agreed.is_finished = true;
     key_change.agreed = Some(agreed.clone());
     key_change.save(site)?;
@@ -170,7 +177,7 @@ pub(super) fn change(site: &Site, mut key_change: KeyChange, args: &ChangeArgs) 
     change.expect_a_copy()
 }
 
-/// Checks the answers, asks the operator, and has the site's files name the new keys.
+/// Checks the answers, asks the operator, and writes the new keys into the instance's files.
 fn switch(site: &Site, key_change: &mut KeyChange, args: &ChangeArgs) -> Result<Agreed> {
     let config = Config::read(&site.config("verifier"))?;
     let status: Status = ask(&config, &Order::Status)?;
@@ -220,12 +227,14 @@ fn switch(site: &Site, key_change: &mut KeyChange, args: &ChangeArgs) -> Result<
         made: key_change.made - CLOCKS_DIFFER,
     };
     ask::<()>(&config, &expect_key)?;
+
     let keys = NewKeys {
         site,
         config: &config,
         number: key_change.number,
     };
     let keys = keys.make(key, &pinned, &answers, is_stolen)?;
+
     let mut to_suspend = still_serving(pinned, &answers)?;
     if let Some(stock) = config
         .stock_customer
@@ -246,7 +255,7 @@ fn switch(site: &Site, key_change: &mut KeyChange, args: &ChangeArgs) -> Result<
     key_change.agreed = Some(agreed.clone());
     key_change.save(site)?;
 
-    // A thief's device must not get into the console under the new keys, even if this command stops halfway.
+    // An attacker's device must not get into the console under the new keys, even if this command stops halfway.
     suspects.revoke()?;
 
     // A timer may back the new keys up as soon as they are here.
@@ -269,6 +278,7 @@ fn usable_key(site: &Site, key_change: &KeyChange, status: &Status) -> Result<Si
             "the alarm began after the request for new keys, so the thief may have that key too",
         ));
     }
+
     let key = key_change.waiting_key(site);
     key.ok_or_else(|| ask_again("this machine no longer has the signing key of that request"))
 }
@@ -323,7 +333,8 @@ fn expect_a_settled_login(status: &Status, is_stolen: bool) -> Result {
     Ok(())
 }
 
-/// An operator may have added the new signing key to the old customer, whose master key the thief has used.
+/// Refuses answers that name the old customer or its keys. An operator may have added the new signing key to the old
+/// customer, whose master key the attacker has used.
 fn expect_new_customers(config: &Config, pinned: &client::Config, answers: &[Received]) -> Result {
     let earlier = config
         .previous
@@ -348,6 +359,7 @@ fn expect_new_customers(config: &Config, pinned: &client::Config, answers: &[Rec
             .remedy_is("have that operator accept the request as a new customer"));
         }
     }
+
     Ok(())
 }
 
@@ -380,6 +392,7 @@ fn threshold_of(
         };
         let answered = answering.iter().copied().filter(is_of_its_party).count();
         let name = &dta.name;
+
         if answered > 1 {
             return Err(
                 usage(format!("two machines of the party of {name} have answered")).remedy_is(
@@ -410,6 +423,7 @@ fn threshold_of(
         ))
         .remedy_is("have another D-TA accept the request, and pass its answer too"));
     }
+
     if args
         .threshold
         .is_some_and(|it| !(2..=answers.len()).contains(&it.into()))
@@ -443,6 +457,7 @@ fn new_recovery_key(
                 .remedy_is("name a new file with --recovery-key"),
         );
     }
+
     Ok(Some(file))
 }
 
@@ -450,6 +465,7 @@ fn describe(config: &Config, status: &Status, is_stolen: bool, threshold: Option
     let say = |text: &str| print_wrapped("  - ", text);
     console::say("\nThe login gets a new signing key, server share and ID token keys.");
     say("All sessions, refresh tokens and invitations end. Users, groups and applications stay.");
+
     let pin = if is_stolen {
         ", and gets a new PIN"
     } else {
@@ -459,6 +475,7 @@ fn describe(config: &Config, status: &Status, is_stolen: bool, threshold: Option
         "Each device moves at its next login within {} days{pin}.",
         days_to_move(is_stolen)
     ));
+
     if status.counts.devices_to_move > 0 {
         say(&format!(
             "{}.",
@@ -469,6 +486,7 @@ fn describe(config: &Config, status: &Status, is_stolen: bool, threshold: Option
             )
         ));
     }
+
     if let Some(threshold) = threshold {
         say(&format!(
             "The login needs all D-TAs until they have split the new key. {}",
@@ -483,6 +501,7 @@ fn describe(config: &Config, status: &Status, is_stolen: bool, threshold: Option
     if config.stock_clients {
         say("MIRACL's client is turned off, because its devices cannot move.");
     }
+
     console::say("\nThe thief may also have these, which you must replace yourself:");
     say("the TLS keys of the portal and the console, with `dta certificate install`");
     if config.database.is_some() {
@@ -499,7 +518,7 @@ fn days_to_move(is_stolen: bool) -> u32 {
     }
 }
 
-/// Makes a set of keys in memory.
+/// Generates a set of keys in memory.
 struct NewKeys<'a> {
     site: &'a Site,
     config: &'a Config,
@@ -519,6 +538,7 @@ impl NewKeys<'_> {
             config,
             number,
         } = *self;
+
         let key_file = format!("customer-{number}.key");
         let share_file = format!("server-share-{number}");
         let previous_file = format!("before-{number}.toml");
@@ -559,6 +579,7 @@ impl NewKeys<'_> {
         settings["server_share"] = value(share_file);
         settings["id_token_keys"] = value(id_token_keys);
         settings["previous"] = Item::Table(previous);
+
         Ok(KeySet {
             customer: customer.to_string(),
             settings,
@@ -595,6 +616,7 @@ impl NewKeys<'_> {
                 &raw::directory(&self.config.customer).join(&*key),
             );
         }
+
         let sections = pins.get_mut("dta").and_then(toml::Value::as_array_mut);
         for section in sections
             .into_iter()
@@ -629,6 +651,7 @@ fn still_serving(mut old: client::Config, answers: &[Received]) -> Result<Vec<Un
             let said = wait(client.authorities(Source::One(&dta.name)))?;
             account = said.ok().and_then(|mut said| said.pop()?.1.customer);
         }
+
         if account
             .as_ref()
             .is_none_or(|it| it.status != CustomerStatus::Suspended)
@@ -657,6 +680,7 @@ fn await_the_site(site: &Site, config: &Config) -> Result {
             site.directory().display()
         )));
     }
+
     if !steps::comes_true(|| steps::lets_people_in(site)) {
         return Err(steps::lets_nobody_in(site));
     }
@@ -715,6 +739,7 @@ fn announce(site: &Site, config: &Config, agreed: &Agreed) -> Result {
         &format!("\nThe login has new keys from {}.{until}", dtas.join(", ")),
     );
     say_what_is_left(config, agreed)?;
+
     if let Some(file) = recovery_key::left_behind(site) {
         print_wrapped(
             "Next: ",
@@ -772,9 +797,11 @@ pub(super) fn take_from(site: &Site, first: &Path, is_agreed: bool) -> Result {
             "copy the directory of the machine on which `dta login change` has made the new keys",
         ))
     };
+
     if theirs.issuer != own.issuer || own.database.is_none() {
         return refusal("is not of a login that shares its database with this machine");
     }
+
     let number = KeyChange::number_of(&theirs);
     let Some(previous) = theirs
         .previous
@@ -793,6 +820,7 @@ pub(super) fn take_from(site: &Site, first: &Path, is_agreed: bool) -> Result {
         "Replace all keys of the login on this machine?",
         "nothing was changed",
     )?;
+
     if previous.new_pin {
         recovery_key::follow(site, first)?;
     }
@@ -806,9 +834,11 @@ pub(super) fn take_from(site: &Site, first: &Path, is_agreed: bool) -> Result {
     if is_running {
         ask::<()>(&own, &Order::Reload)?;
     }
+
     if is_json() {
         return print_json(&serde_json::json!({ "reloaded": is_running }));
     }
+
     print_wrapped(
         "",
         "This machine has the new keys. It serves again once every running verifier has them.",

@@ -1,4 +1,5 @@
-//! The people of a founding or a recovery: who unlocks, who can recover, and who approves.
+//! Drafts and confirms the plan of an initial key ceremony or a recovery: who unlocks, who can recover, and who
+//! approves.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -59,11 +60,11 @@ pub(crate) struct Planning<'a> {
     pub(crate) site: &'a Site,
     pub(crate) args: &'a PeopleArgs,
     pub(crate) file: &'a Path,
-    /// For each of the new holders, unless they type it.
+    /// The passphrase file of each new holder, unless they type their passphrase.
     pub(crate) passphrases: &'a [PathBuf],
-    /// Whether the operator has asked not to be asked.
+    /// Whether the operator has passed `--yes`.
     pub(crate) yes: bool,
-    /// `None` for a founding.
+    /// `None` for an initial key ceremony.
     pub(crate) recovered: Option<Recovered<'a>>,
 }
 
@@ -85,6 +86,7 @@ impl Planning<'_> {
         } else {
             files::create(self.file, &self.draft()?, Privacy::Public)?;
         }
+
         if let Some(recovered) = self.recovered {
             check_plan(
                 &PlanFile::read(self.file)?.plan(false)?,
@@ -120,6 +122,7 @@ impl Planning<'_> {
                 ),
             ),
         };
+
         print_wrapped(
             "",
             &format!(
@@ -140,7 +143,7 @@ impl Planning<'_> {
         Ok(approvals)
     }
 
-    /// Refuses flags that the plan does not bear out. Returns the plan.
+    /// Refuses flags that contradict the plan. Returns the plan.
     pub(crate) fn expect_flags_in_plan(&self, remedy: &str) -> Result<Plan> {
         let (plan, args) = (PlanFile::read(self.file)?.plan(false)?, self.args);
         let made = args
@@ -148,6 +151,7 @@ impl Planning<'_> {
             .iter()
             .map(|name| public_path(Path::new(""), name));
         let holders = Vec::from_iter(args.holders.iter().cloned().chain(made));
+
         let keys_of = |set: Option<&SetPlan>| {
             Vec::from_iter(
                 set.into_iter()
@@ -159,6 +163,7 @@ impl Planning<'_> {
             .approval
             .iter()
             .flat_map(|approval| &approval.approvers);
+
         let are = |files: &[PathBuf], planned: Vec<_>| {
             let given =
                 read_people(files).map(|all| Vec::from_iter(all.iter().map(|it| it.sign_key)));
@@ -167,6 +172,7 @@ impl Planning<'_> {
         let is_m = |given: Option<u8>, set: Option<&SetPlan>| {
             given.is_none_or(|m| set.is_some_and(|set| set.threshold.m() == m))
         };
+
         let (unlock, domain) = (Some(&plan.unlock), plan.domain.as_ref());
         let flags = [
             (
@@ -185,6 +191,7 @@ impl Planning<'_> {
                 args.approvals.is_empty() || plan.approval.is_some(),
             ),
         ];
+
         match flags.into_iter().find(|(_, is_in_plan)| !is_in_plan) {
             Some((flag, _)) => Err(conflict(format!(
                 "{} holds another plan than {flag} asks for",
@@ -206,9 +213,11 @@ impl Planning<'_> {
                 )),
             };
         }
+
         if given.is_empty() {
             given.push(".".into());
         }
+
         let shown = self.file.display();
         let plan = PlanFile::approved(self.file, &given)?.plan(false)?;
         read_approvals(&given, &plan).map_err(|error| {
@@ -225,11 +234,13 @@ impl Planning<'_> {
             None => self.sets_of_founding()?,
             Some(recovered) => self.set_of_recovery(recovered)?,
         };
+
         let mut approvers = self.args.approvers.clone();
         let kept = match self.recovered {
             Some(recovered) if approvers.is_empty() => self.approvers_to_keep(recovered.chain)?,
             _ => None,
         };
+
         if self.offers() && approvers.is_empty() && kept.is_none() {
             print_wrapped(
                 "",
@@ -279,7 +290,7 @@ impl Planning<'_> {
         Ok((!are_replaced).then_some(approval))
     }
 
-    /// Whether to ask about what a plan can do without.
+    /// Whether to ask about the optional parts of a plan.
     fn offers(&self) -> bool {
         !self.yes && console::can_ask()
     }
@@ -310,6 +321,7 @@ impl Planning<'_> {
             holders = self.ask_for("holder", 1, false)?;
         }
         let m = threshold(args.m, holders.len(), "holders must come to unlock it")?;
+
         let mut domain = args.domain.clone();
         if self.offers() && domain.is_empty() {
             print_wrapped(
@@ -318,6 +330,7 @@ impl Planning<'_> {
             );
             domain = self.ask_for("domain holder", 1, true)?;
         }
+
         let domain_m = (!domain.is_empty()).then(|| {
             threshold(
                 args.domain_m,
@@ -326,6 +339,7 @@ impl Planning<'_> {
             )
         });
         let domain_m = domain_m.transpose()?;
+
         Ok(Dta::new("ceremony plan")?
             .with("--authority", [&self.site.name])
             .with("--m", [m])
@@ -334,7 +348,7 @@ impl Planning<'_> {
             .with("--domain-pub", domain))
     }
 
-    /// Asks for the public files of `fewest` people or more.
+    /// Asks for the public files of at least `min` people.
     fn ask_for(&self, who: &str, fewest: usize, is_optional: bool) -> Result<Vec<PathBuf>> {
         let mut people = Vec::new();
         loop {
@@ -345,6 +359,7 @@ impl Planning<'_> {
             };
             let prompt = format!("public file of {who} {}{end}: ", people.len() + 1);
             let typed = console::ask_path(&prompt, HOLDERS)?;
+
             let before = read_people(&people)?;
             match typed.parse::<HolderName>() {
                 _ if typed.is_empty() && !end.is_empty() => return Ok(people),
@@ -378,7 +393,7 @@ impl Planning<'_> {
         }
     }
 
-    /// Returns the public file. An earlier run may have made it.
+    /// Generates a holder's key unless an earlier run has done so, and returns the public file.
     fn new_holder(&self, name: &HolderName, passphrase: Option<&PathBuf>) -> Result<PathBuf> {
         let public = public_path(Path::new(""), name);
         if public.exists() {
@@ -397,6 +412,7 @@ fn ask_for_last_plan(chain: &ManifestChain) -> Result<Option<Plan>> {
         "",
         "If this D-TA has approvers, name the plan of its last founding, reshare or recovery to keep them.",
     );
+
     ask(None, "the last plan, or the word none: ", HOLDERS, |text| {
         if text == "none" {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! `dta login request`: makes the login's signing key, and the text for the operators of its D-TAs.
+//! `dta login request`: generates the login service's signing key, and the request for the operators of its D-TAs.
 
 use std::path::PathBuf;
 
@@ -71,12 +71,14 @@ pub(super) fn request(args: &RequestArgs) -> Result {
                 .remedy_is("give the login another --site"),
         );
     }
+
     let (file, is_set_up) = (site.etc(REQUEST_FILE), site.has("verifier"));
     let earlier = match (file.exists(), is_set_up) {
         (true, _) => Some(steps::read(&file, Request::from_armour)?),
         (false, true) => Some(of_set_up(&site, args)?),
         (false, false) => None,
     };
+
     let issuer = (args.issuer.clone()).or(earlier.as_ref().map(|it| it.issuer.clone()));
     let issuer = issuer.ok_or_else(|| {
         usage("the login's address is missing").remedy_is("name it, as in https://login.example")
@@ -87,6 +89,7 @@ pub(super) fn request(args: &RequestArgs) -> Result {
         (None, None) => usual_name(&issuer)?,
     };
     expect_name_for_people(&customer)?;
+
     let days = (args.permit_days).or(earlier.as_ref().map(|it| it.permit_window_days.days()));
     let request = Request {
         v: Version1,
@@ -98,6 +101,7 @@ pub(super) fn request(args: &RequestArgs) -> Result {
             false => signing_key(&site)?.verifying_key().to_pem(),
         },
     };
+
     // A login that is set up may have replaced its signing key since, and may ask for another number of days.
     let earlier = earlier.map(|earlier| match is_set_up {
         true => Request {
@@ -118,6 +122,7 @@ pub(super) fn request(args: &RequestArgs) -> Result {
             false => format!("to give that one up, remove {}", file.display()),
         }));
     }
+
     files::replace(&file, request.to_armour().as_bytes(), Privacy::Public)?;
 
     let next = match is_set_up {
@@ -143,11 +148,13 @@ fn for_new_keys(site: &Site, args: &RequestArgs) -> Result<Request> {
                 .permit_days
                 .is_none_or(|days| days == request.permit_window_days.days())
     };
+
     let number_in_use = KeyChange::number_of(&Config::read(&site.config("verifier"))?);
     // A D-TA may have accepted the last request, so its number is never used again.
     let number = number_in_use
         .max(last.as_ref().map_or(1, |last| last.number))
         .saturating_add(1);
+
     if let Some(last) = last
         && last.is_waiting(site)
         && is_as_asked(&last.request)
@@ -198,12 +205,13 @@ fn expect_name_for_people(customer: &CustomerId) -> Result {
     Ok(())
 }
 
-/// `next` names the command that takes the answers.
+/// Prints the request with its fingerprint. `next` names the command that takes the answers.
 fn show(request: &Request, out: &Destination<'_>, next: &str) -> Result {
     if is_json() {
         let (text, hash) = (request.to_armour(), request.hash());
         return print_json(&serde_json::json!({ "request": text, "sha256": hash }));
     }
+
     out.write(&request.to_armour())?;
     print_wrapped(
         "",
@@ -222,13 +230,14 @@ fn usual_name(issuer: &Origin) -> Result<CustomerId> {
     name.map_err(|error| usage(error).remedy_is("choose one with --customer"))
 }
 
-/// The request that a login would have made, which `dta setup` has set up without one.
+/// Reconstructs the request of a login service that `dta setup` has set up without one.
 fn of_set_up(site: &Site, args: &RequestArgs) -> Result<Request> {
     let (issuer, pins) = (Config::read(&site.config("verifier"))?.issuer, pins(site)?);
     let pinned = pins
         .dtas
         .iter()
         .find_map(|dta| dta.customer.as_ref()?.parse().ok());
+
     Ok(Request {
         v: Version1,
         customer: args
@@ -256,11 +265,12 @@ fn key_in_use(pins: &client::Config) -> Result<String> {
     Ok(key.verifying_key().to_pem())
 }
 
-/// An earlier run may have made it.
+/// Generates the signing key unless an earlier run has done so, and returns it.
 fn signing_key(site: &Site) -> Result<SigningKey> {
     let directory = site.directory();
     std::fs::create_dir_all(&directory)
         .map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
+
     let new = SigningKey::generate(Algorithm::Ed25519).and_then(|key| key.to_pem());
     site.secret("customer.key", new.map_err(failed)?.as_bytes(), VERIFIER)?;
     client::config::read_signing_key(&site.etc("customer.key")).map_err(failure::config)

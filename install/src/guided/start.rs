@@ -83,6 +83,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     let site = args.which.requested()?;
     let request = answers::request_of(&site)?;
     let answers = answers::read(&site, &args.answers)?;
+
     if answers.len() == 1 && !args.single_dta {
         return Err(
             usage("with only one D-TA, its operators could impersonate every user")
@@ -94,6 +95,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
             "--threshold must be at least 2, and at most the number of answers",
         ));
     }
+
     // From `verifier.toml` on, the D-TAs are pinned. Setup writes the console's file last.
     let is_pinned = site.has("verifier");
     let admin = match is_pinned {
@@ -103,6 +105,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     if is_pinned {
         describe_pinned(&site, &answers)?;
     }
+
     if is_pinned && site.has("console") {
         apply_flags(&site, args)?;
         let directory = site.directory();
@@ -123,6 +126,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
             )?;
             write_customer(&site, &answers)?;
         }
+
         heading(2, 4, "this machine");
         let login = Login {
             issuer: &request.issuer,
@@ -139,12 +143,15 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     steps::start(&site, &[&units[0], &units[1]], &roles, || {
         steps::lets_people_in(&site)
     })?;
+
     if Stamp::Made.age(&site.folder(Kind::Login)).is_none() {
         backup::make(&site, Kind::Login)?;
     }
     steps::check(&site, &[Level::Warn, Level::Fail])?;
+
     let config = Config::read(&site.config("verifier"))?;
     form_group(&site, args)?;
+
     heading(4, 4, "the first administrator");
     let first = first_administrator(&config, admin.clone(), args.keep_invitation)?;
     if !is_json() {
@@ -152,6 +159,7 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
         steps::say_what_is_open(&site);
     }
     announce(&site, &request.issuer, &first)?;
+
     match admin.filter(|_| matches!(first, First::Past)) {
         Some(name) => Err(conflict(
             "--admin cannot take effect any more: the login has its first administrator",
@@ -163,11 +171,12 @@ pub(super) fn start(args: &mut StartArgs) -> Result {
     }
 }
 
-/// For a login that is set up.
+/// Applies the flags to a login service that is already set up.
 fn apply_flags(site: &Site, args: &StartArgs) -> Result {
     args.login.expect_in_force(site)?;
     let is_in_use = Stamp::Made.age(&site.folder(Kind::Login)).is_some();
     args.listener.apply(site, "portal", is_in_use)?;
+
     // Behind a reverse proxy, only the console needs the CA.
     if site.setting("portal", "tls_cert").is_empty() {
         let copy = site
@@ -208,6 +217,7 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
         pinned.dtas.len(),
         pinned.together.group().map(|it| it.threshold()),
     );
+
     let threshold = match (args.threshold, in_force) {
         (Some(given), Some(in_force)) if given != in_force => {
             return Err(conflict(format!(
@@ -248,6 +258,7 @@ fn form_group(site: &Site, args: &StartArgs) -> Result {
             threshold
         }
     };
+
     change.split(&[], &[], threshold)?;
     change.put_in_force()?;
     change.finish()
@@ -276,6 +287,7 @@ fn write_customer(site: &Site, answers: &[Received]) -> Result {
         }
         tables.push(table);
     }
+
     let file = toml::Table::from_iter([
         ("key_file".to_owned(), "customer.key".into()),
         ("dta".to_owned(), tables.into()),
@@ -292,6 +304,7 @@ fn write_customer(site: &Site, answers: &[Received]) -> Result {
 fn describe_pinned(site: &Site, answers: &[Received]) -> Result {
     let path = Config::read(&site.config("verifier"))?.customer;
     let pinned = client::Config::load(&path).map_err(failure::config)?;
+
     for one in answers {
         let how = match one.member_of(&pinned) {
             None => "without that",
@@ -306,6 +319,7 @@ fn describe_pinned(site: &Site, answers: &[Received]) -> Result {
             conflict(what).remedy_is(format!("run `dta login change {}`", one.file.display()))
         );
     }
+
     let heading = format!(
         "This login already has its D-TAs, and keeps them. {} lists them:",
         path.display()
@@ -346,11 +360,13 @@ fn first_administrator(
     if name.is_none() && !is_first_run {
         return Ok(First::Past);
     }
+
     let name = ask_for_admin(name)?;
     let known = match verifier::ask::<Owner>(config, &Order::Show(name.clone())) {
         Err(error) if error.exit() == Exit::Refused => None,
         shown => Some(shown?),
     };
+
     let delivery = Delivery {
         life: INVITATION_LIFE,
         by_mail: false,
@@ -381,10 +397,12 @@ fn first_administrator(
         }
         _ => return Ok(First::Past),
     };
+
     let outcome: Outcome = verifier::ask(config, &order)?;
     for warning in &outcome.changes.warnings {
         console::print_complaint("warning: ", warning);
     }
+
     let url = outcome.invitations.into_iter().find_map(|one| one.url);
     let url = url.ok_or_else(|| failed("the verifier has made no invitation"))?;
     let url = url.0.to_string();
@@ -403,6 +421,7 @@ fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
             &serde_json::json!({ "issuer": issuer, "console": url, "invitation": invitation }),
         );
     }
+
     console::say(&format!(
         "\nThe login is at {issuer}, and its console at {url}."
     ));
@@ -412,6 +431,7 @@ fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
             "From another machine, reach the console with: {forward}"
         ));
     }
+
     if site.etc("ca.pem").exists() {
         let ca = site.etc("ca.pem");
         print_wrapped(
@@ -419,6 +439,7 @@ fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
             &format!("Browsers and applications must trust {}.", ca.display()),
         );
     }
+
     match first {
         First::Invited { name, url } => {
             console::say(&format!(
@@ -432,6 +453,7 @@ fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
         First::Enrolled(name) => console::say(&format!("{name} has enrolled already.")),
         First::Past => {}
     }
+
     console::say(&format!(
         "\nThe login is set up, so this command has invited nobody. To invite somebody:\n\n  \
          dta user add NAME                 a new user\n  \

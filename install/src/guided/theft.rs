@@ -1,4 +1,5 @@
-//! The devices that a thief may have added. New keys alone would not end them: they would move like any other device.
+//! The devices that an attacker may have added with stolen keys. New keys alone would not revoke them: they would move
+//! like any other device.
 
 use std::collections::HashSet;
 
@@ -93,6 +94,7 @@ impl Suspects<'_> {
                 };
                 ask::<serde::de::IgnoredAny>(self.config, &order)?;
             }
+
             if revoked.len() == before {
                 return Ok(());
             }
@@ -161,12 +163,13 @@ impl Suspects<'_> {
     }
 }
 
-/// A refunded try can unlock a device, and a D-TA's list can free one.
+/// Whether the device could still sign in. A refunded attempt can unlock a device, and a D-TA's list can free one.
 fn may_log_in_again(device: &DeviceView) -> bool {
     device.state.is_kept() || !device.listed_by.is_empty()
 }
 
-/// `devices` are one user's, oldest first. A move to another master key adds no device.
+/// Keeps the devices that were added since that time, and their descendants. `devices` are one user's, oldest first. A
+/// move to another master key adds no device.
 fn keep_added_since(devices: &mut Vec<DeviceView>, since: Seconds, has_new_keys: bool) {
     let mut found = HashSet::new();
     devices.retain(|device| {

@@ -14,7 +14,8 @@ use login_server::verifier::{Loaded, database};
 use super::args::{PostgresArgs, RestoreArgs};
 use super::source::Source;
 
-/// Whether the operator wants only the database. One file of a folder stands for the whole login, unless that is here.
+/// Whether the operator wants only the database. One file of a backup folder means the whole login service, unless that
+/// is already on this machine.
 pub(super) fn is_meant(args: &RestoreArgs, source: &Source) -> bool {
     if source.configuration.is_none() || args.login.unverified || args.login.config.is_some() {
         return true;
@@ -48,6 +49,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source) -> Result {
             ));
         }
     };
+
     let flags = &args.login;
     if flags.recovery_key.is_some()
         || flags.postgres != PostgresArgs::default()
@@ -76,6 +78,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source) -> Result {
             ))
         });
     }
+
     // Whoever names a folder has not seen which file that means.
     let question = format!("Put {file} in the place of the login's database?");
     confirm(
@@ -112,6 +115,7 @@ fn announce(restored: &Restored) {
         "restored {}; invitations and sessions have ended",
         counted(restored.users, "user")
     );
+
     if !restored.verified {
         note(
             "warning: its rows were not checked against MACs; compare `dta user list` with your own records",
@@ -121,6 +125,7 @@ fn announce(restored: &Restored) {
              Revoke them, and check that the old customer is suspended (docs/reference/site/restore.md).",
         );
     }
+
     if let Some(path) = &restored.replaced {
         note(&format!(
             "The database that was there is now {}. Delete it when all is well.",

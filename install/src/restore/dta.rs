@@ -59,6 +59,7 @@ pub(super) fn run(args: &RestoreArgs, source: Source) -> Result {
         &flags.passphrase_files,
         "pass one for each --holder-key",
     )?;
+
     let configuration = source.read_configuration(None)?;
     let backup = read_backup(&source.state)?;
     let key = verifier_of_all(backup.chain(), backup.node_key());
@@ -79,7 +80,8 @@ pub(super) fn run(args: &RestoreArgs, source: Source) -> Result {
     };
     let restore = Restore::new(args, source, configuration)?;
     let site = &restore.site;
-    // A backup that is only a state can be checked without any site.
+
+    // A backup that is only a state can be checked without any instance.
     let path = |role, key| match restore.source.configuration {
         None if args.check => Ok(PathBuf::new()),
         _ => restore.path(role, key),
@@ -102,7 +104,7 @@ pub(super) fn run(args: &RestoreArgs, source: Source) -> Result {
     if args.check { dta.check() } else { dta.run() }
 }
 
-/// The name of the site for a backup that has no configuration. Except for a check, the site must be set up.
+/// The name of the instance for a backup that has no configuration. Except for a check, the instance must be set up.
 fn site_of(args: &SiteArgs, backup: &Backup, key: &VerifierKey, is_check: bool) -> Result<String> {
     let own_name = backup.chain().current().authority.as_str();
     let is_its_place = |site: &Site| {
@@ -152,6 +154,7 @@ impl DtaRestore<'_> {
                 counted(entries, "entry")
             ));
         }
+
         self.say_lost_with(self.named_log()?.as_deref())?;
         if self.restore.source.configuration.is_none() {
             let note = format!(
@@ -172,6 +175,7 @@ impl DtaRestore<'_> {
             flags,
             ..
         } = *self;
+
         let is_back = self.take_up_earlier_run()?;
         let is_under_way = restore.is_under_way(is_back)?;
         if restore.was_set_up() || is_under_way {
@@ -192,6 +196,7 @@ impl DtaRestore<'_> {
             if !is_under_way || !self.staging.old_files().is_empty() {
                 self.ask(log.as_deref())?;
             }
+
             for directory in [&self.staging.state_dir, &self.staging.incoming] {
                 site.private_directory(directory, Kind::Dta.user())?;
             }
@@ -229,6 +234,7 @@ impl DtaRestore<'_> {
             new_log: (beginning == Beginning::Restore).then(|| self.backup.chain().authority_id()),
         };
         unlock.run()?;
+
         restore.finish()?;
         self.announce(beginning)
     }
@@ -262,7 +268,8 @@ impl DtaRestore<'_> {
         self.site.as_user(Kind::Dta.user(), open)
     }
 
-    /// Refuses to take the place of a D-TA that runs, of another D-TA, or unasked of a state that still opens.
+    /// Refuses to replace a running D-TA or another D-TA. A state that still opens is replaced only if a flag asks for
+    /// that.
     fn expect_replaceable(&self) -> Result {
         let Self {
             restore,
@@ -277,6 +284,7 @@ impl DtaRestore<'_> {
             ))
             .remedy_is("name its own backup, or restore this one on a site of its own")
         };
+
         let own_anchor = self.anchor_file();
         let is_checkpoint = |file: &PathBuf| file.extension().is_some_and(|it| it == "checkpoint");
         if restore.was_set_up()
@@ -293,7 +301,7 @@ impl DtaRestore<'_> {
                     .here_already()
                     .with_remedy(status.hsm_remedy.as_deref()));
             }
-            // Only an authority that has lost its HSM is stopped without its operator's hand.
+            // The restore stops an authority by itself only if that has lost its HSM.
             if !(flags.new_hsm && site.has_systemd() && status.hsm_reason.is_some()) {
                 return Err(restore.here_already().remedy_is(format!(
                     "its authority runs: `dta unlock` opens it, and `dta doctor` says what else it lacks. To give that \
@@ -326,6 +334,7 @@ impl DtaRestore<'_> {
         if chain.authority_id() != self.backup.chain().authority_id() {
             return Err(of_another());
         }
+
         if flags.replace {
             return Ok(());
         }
@@ -335,6 +344,7 @@ impl DtaRestore<'_> {
                  later backup, or give it up with --replace",
             ));
         }
+
         if flags.new_hsm {
             return Ok(());
         }
@@ -394,6 +404,7 @@ impl DtaRestore<'_> {
             );
             print_wrapped("note: ", &note);
         }
+
         restore.consent()
     }
 
@@ -406,6 +417,7 @@ impl DtaRestore<'_> {
             ),
             None => format!("its HSM, and {} holders", manifest.unlock.threshold()),
         };
+
         let what = format!(
             "This is the D-TA {}, as it was at {}. It needs {needs}.",
             manifest.authority,
@@ -449,6 +461,7 @@ impl DtaRestore<'_> {
         for instance in &self.restore.configuration.hsm_instances {
             crate::setup::socket_directory(&Site::at(instance, &site.root))?;
         }
+
         // The anchor's disk may be the old machine's, whose users had other ids.
         if self.anchored().is_some() {
             site.give_all(&self.anchor, Kind::Dta.user())?;
@@ -471,6 +484,7 @@ impl DtaRestore<'_> {
         {
             std::fs::remove_file(&socket).map_err(cli_support::files::at(&socket))?;
         }
+
         self.reach_the_hsm()
     }
 
@@ -503,6 +517,7 @@ impl DtaRestore<'_> {
                 .with("--anchor-dir", [&self.anchor])
                 .with("--audit", log)
         };
+
         ceremony
             .with("--backup", [&self.restore.source.state])
             .with("--state-dir", [&self.staging.incoming])
@@ -526,6 +541,7 @@ impl DtaRestore<'_> {
             return Err(conflict("an authority has started with the old state")
                 .remedy_is("stop it, and run the same command again"));
         }
+
         let incoming = self.beginning_in(&staging.incoming);
         if incoming == Beginning::Recovery {
             self.adopt_new_node()?;
@@ -533,6 +549,7 @@ impl DtaRestore<'_> {
         if incoming != Beginning::Earlier {
             self.put_anchor_aside()?;
         }
+
         if let Some(old) = site.as_user(Kind::Dta.user(), || staging.exchange())? {
             let note = format!(
                 "the old state and its log are now in {}. Keep them for the auditors.",
@@ -569,6 +586,7 @@ impl DtaRestore<'_> {
                 "recovery": (beginning == Beginning::Recovery).then(|| self.records()),
             }));
         }
+
         console::say(&format!(
             "\nThe D-TA {} is back, and unlocked.",
             self.site.name
@@ -586,6 +604,7 @@ impl DtaRestore<'_> {
             ),
             Beginning::Recovery => self.say_what_follows_recovery(),
         }
+
         let next = format!(
             "tell the customers and auditors that there is a new log, from the backup with the SHA-256 {}. Customers \
              refuse this D-TA until they run `dta login accept-log` or `dta request accept-log`.",

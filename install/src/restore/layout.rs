@@ -44,7 +44,8 @@ impl<'a> Access<'a> {
         if entry.is_drop_in() {
             return access(ROOT, ROOT, if is_public { 0o755 } else { 0o700 });
         }
-        // Only the login's own root could encrypt to the recovery key.
+        // A login service's modes and owners can be trusted, because only its own root could encrypt to the recovery
+        // key.
         if kind == Kind::Login {
             return access(&entry.user, &entry.group, entry.mode & 0o755);
         }
@@ -120,6 +121,7 @@ pub(super) fn show(site: &Site, configuration: &Configuration, moves: &Moves) {
         "",
         "\nWhoever could write to this copy could have changed its settings. Check that they are yours:",
     );
+
     for entry in &configuration.files {
         let Some(content) = entry.bytes(moves) else {
             continue;
@@ -137,6 +139,7 @@ pub(super) fn show(site: &Site, configuration: &Configuration, moves: &Moves) {
             show_lines(&content);
         }
     }
+
     if !configuration.units.is_empty() {
         print_wrapped("  enabled: ", &configuration.units.join(", "));
     }
@@ -144,12 +147,13 @@ pub(super) fn show(site: &Site, configuration: &Configuration, moves: &Moves) {
 
 fn show_lines(content: &[u8]) {
     for line in String::from_utf8_lossy(content).lines().map(str::trim) {
-        // Some readers take a carriage return for the end of a remark.
+        // Some parsers take a carriage return for the end of a comment.
         let is_remark =
             line.starts_with('#') && !line.starts_with("#!") && !line.contains(char::is_control);
         if line.is_empty() || is_remark {
             continue;
         }
+
         let plain = line.chars().map(|it| {
             if it.is_control() {
                 it.escape_debug().to_string()

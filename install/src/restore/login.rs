@@ -22,10 +22,10 @@ use crate::steps::{self, Dta, heading};
 
 const OTHER_POSTGRES: &str = "For a new database, pass what has changed: --database, --database-password-file or --database-ca-file";
 
-/// What a trial of the backup has shown.
+/// What a dry run of the restore has shown.
 struct Trial {
     users: u32,
-    /// Whether its PostgreSQL database has outlived the machine.
+    /// Whether the login service's PostgreSQL database has outlived the machine.
     has_survived: bool,
 }
 
@@ -50,12 +50,14 @@ impl Restore<'_> {
                 site.root_flag()
             )));
         }
+
         if !self.is_under_way(has_state)? {
             // Such files are of a new set-up, whose keys the D-TAs do not know.
             if let Some(other) = self.differing().first().filter(|_| !file.exists()) {
                 let remedy = format!("move {} away", site.directory().display());
                 return Err(conflict(format!("{other} is not this login's")).remedy_is(remedy));
             }
+
             console::before_a_question(!self.args.yes);
             heading(1, 4, "the backup");
             self.describe_login(&self.try_out()?);
@@ -80,6 +82,7 @@ impl Restore<'_> {
                 &self.moves,
             )?;
         }
+
         make_directories(site)?;
         self.certify("portal")?;
 
@@ -107,14 +110,17 @@ impl Restore<'_> {
         if site.has_systemd() && !self.configuration.units.contains(&site.unit("console")) {
             roles.retain(|role| *role != "console");
         }
+
         self.start(&roles, || steps::login_status(site).is_some())?;
         self.wait_for_the_dtas()?;
         self.sync_group(&loaded)?;
         self.finish()?;
+
         let issuer = loaded.config.issuer.as_str();
         if is_json() {
             return self.report(json!({ "issuer": issuer }));
         }
+
         console::say(&format!("\nThe login is back at {issuer}."));
         steps::say_what_is_open(site);
         print_wrapped("Next: ", "take the recovery key off this machine again.");
@@ -184,6 +190,7 @@ impl Restore<'_> {
             }
             Some(server) => has_a_login(&server)?,
         };
+
         Ok(Trial {
             users,
             has_survived,
@@ -200,6 +207,7 @@ impl Restore<'_> {
             counted(trial.users, "user")
         );
         print_wrapped("", &what);
+
         let settings = "changes to this machine's configuration since the backup".to_owned();
         if trial.has_survived {
             print_wrapped(
@@ -208,6 +216,7 @@ impl Restore<'_> {
             );
             return say_lost(&[settings]);
         }
+
         say_lost(&[
             "all sessions, refresh tokens and invitations. People type their PIN again".to_owned(),
             "users, devices and applications that were added since the backup. Such a device must enrol again".to_owned(),
@@ -221,7 +230,7 @@ impl Restore<'_> {
         ]);
     }
 
-    /// The backup does not know which revocations a member still lacks.
+    /// Syncs a group's revocations, because the backup does not know which ones a member still lacks.
     fn sync_group(&self, loaded: &Loaded) -> Result {
         let customer = &loaded.config.customer;
         if client::Config::load(customer).is_ok_and(|it| it.together.group().is_some()) {
@@ -245,7 +254,7 @@ fn has_a_login(server: &verifier::Database) -> Result<bool> {
 }
 
 impl PostgresArgs {
-    /// The database that the site has once these flags are applied. `None` for `login.db`.
+    /// The database that the instance has once these flags are applied. `None` for `login.db`.
     fn server(&self, site: &Site) -> Result<Option<verifier::Database>> {
         let setting = |key| site.setting("verifier", key).pop();
         let file =
@@ -262,7 +271,7 @@ impl PostgresArgs {
         }
     }
 
-    /// Writes these flags into the site's configuration, if they lead to a database.
+    /// Writes these flags into the instance's configuration, if they lead to a database.
     fn apply(&self, site: &Site) -> Result {
         let Some(server) = self.server(site)?.filter(|_| *self != Self::default()) else {
             return Ok(());
@@ -275,6 +284,7 @@ impl PostgresArgs {
         let mut dotted = toml_edit::Table::new();
         dotted.set_dotted(true);
         let table = document.entry("database").or_insert(dotted.into());
+
         if let Some(url) = &self.database {
             table["url"] = toml_edit::value(url);
         }
@@ -296,6 +306,7 @@ impl PostgresArgs {
             )?;
             table["ca_file"] = toml_edit::value(DATABASE_CA);
         }
+
         Ok(files::replace_like(
             &file,
             document.to_string().as_bytes(),
@@ -303,7 +314,7 @@ impl PostgresArgs {
         )?)
     }
 
-    /// Once the database is back: refuses each flag that says something else than the site's files.
+    /// Once the database is restored: refuses each flag that contradicts the instance's files.
     fn expect_in_force(&self, site: &Site) -> Result {
         site.expect_setting(
             "--database",

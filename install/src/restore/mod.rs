@@ -1,9 +1,10 @@
 //! `dta restore`: from any backup to a running D-TA or login.
 //!
-//! It examines the backup before it writes anything. From the operator's consent to the end, the file `restoring` in the
-//! site's directory names the backup, so that the same command can resume. `stage` finds how far the restore has come.
+//! The command examines the backup before it writes anything. From the operator's consent to the end, the file
+//! `restoring` in the instance's directory names the backup, so that the same command can resume. `progress` finds how
+//! far the restore has come.
 //!
-//! This file has the steps that both kinds of site share. `dta` and `login` put them in order.
+//! This file has the steps that both kinds of instance share. `dta` and `login` put them in order.
 
 mod args;
 mod database;
@@ -45,9 +46,9 @@ use crate::certificate::Listener;
 use crate::doctor::Level;
 use crate::steps;
 
-/// In the backup folder, while it is being copied there.
+/// This file is in the backup folder while a restore copies backups into it.
 const ARRIVING: &str = ".arriving";
-/// The file `restoring` ends with this line if the site's configuration was there before the restore.
+/// The file `restoring` ends with this line if the instance's configuration was there before the restore.
 const WAS_SET_UP: &str = "\nwas set up";
 
 pub fn restore(args: &RestoreArgs) -> Result {
@@ -68,6 +69,7 @@ pub fn restore(args: &RestoreArgs) -> Result {
             if database::is_meant(args, &source) {
                 return database::run(args, &source);
             }
+
             let configuration = source.read_configuration(args.login.recovery_key.as_deref())?;
             let configuration = configuration.expect("without one, only the database is meant");
             Restore::new(args, source, configuration)?.login()
@@ -75,14 +77,15 @@ pub fn restore(args: &RestoreArgs) -> Result {
     }
 }
 
-/// A backup that has been read, and the site that it is to become.
+/// A backup that has been read, and the instance that it is to become.
 struct Restore<'a> {
     args: &'a RestoreArgs,
     source: Source,
-    /// It has no files if the backup is only a state.
+    /// The backed-up configuration, which has no files if the backup is only a state.
     configuration: Configuration,
     site: Site,
-    /// Whether `--root` names another directory than the backup's. What lies outside it may then be the live site's.
+    /// Whether `--root` names another directory than the backup's. What lies outside it may then belong to the live
+    /// instance.
     is_below_another_root: bool,
     moves: Moves,
 }
@@ -101,6 +104,7 @@ impl<'a> Restore<'a> {
             ))
             .remedy_is("leave out --site"));
         }
+
         source.expect_readable()?;
         let site = if args.check {
             Site::at(name, &args.site.root)
@@ -120,6 +124,7 @@ impl<'a> Restore<'a> {
         {
             moves.prefixes.insert(0, (old, new.display().to_string()));
         }
+
         Ok(Self {
             args,
             source,
@@ -144,12 +149,14 @@ impl<'a> Restore<'a> {
     fn path(&self, role: &str, key: &str) -> Result<PathBuf> {
         let in_backup = self.configuration.setting(role, key);
         let in_backup = in_backup.map(|path| self.moves.apply(&path).to_string());
-        // A check speaks for an empty machine.
+
+        // `--check` assumes an empty machine.
         let here = self
             .site
             .setting(role, key)
             .pop()
             .filter(|_| !self.args.check);
+
         let named = here.or(in_backup).ok_or_else(|| {
             refused(format!("the backup has no {role}.toml with `{key}`")).remedy_is(format!(
                 "take another backup with --backup, or put your own copy of {} back first",
@@ -164,6 +171,7 @@ impl<'a> Restore<'a> {
         let root = private_scratch(Path::new("/dev/shm"))?;
         let site = Site::at(&self.site.name, root.path());
         let moves = self.configuration.moves_to(root.path());
+
         layout::write(
             &site,
             self.source.kind,
@@ -189,6 +197,7 @@ impl<'a> Restore<'a> {
             console::say(&format!("\nThis {noun} would do."));
             return Ok(());
         }
+
         facts["ok"] = true.into();
         self.report(facts)
     }
@@ -207,7 +216,7 @@ impl<'a> Restore<'a> {
         Some(marker.trim_end_matches(WAS_SET_UP).to_owned())
     }
 
-    /// Whether the site's configuration is the machine's own, and does not come from a restore.
+    /// Whether the instance's configuration is the machine's own, and does not come from a restore.
     fn was_set_up(&self) -> bool {
         match fs::read_to_string(self.site.etc(RESTORING)) {
             Ok(marker) => marker.ends_with(WAS_SET_UP),
@@ -215,19 +224,23 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// Whether an earlier run has begun this restore. Until the state `is_back`, the operator may choose another backup.
+    /// Whether an earlier run has begun this restore. Until the state is restored, the operator may choose another
+    /// backup.
     fn is_under_way(&self, is_back: bool) -> Result<bool> {
         let Some(begun) = self.begun() else {
             return Ok(false);
         };
+
         let is_same = begun == self.source.name();
         if is_same || !is_back {
             return Ok(is_same);
         }
+
         // The timer may have added a newer backup to the folder.
         if self.args.path.is_dir() && self.args.backup.is_none() && self.is_taken_over() {
             return Ok(true);
         }
+
         Err(
             conflict(format!("a restore from {begun} is under way")).remedy_is(format!(
                 "name that file. To begin anew, stop the site's services, and remove {}",
@@ -251,7 +264,7 @@ impl<'a> Restore<'a> {
             .exists()
     }
 
-    /// The site's files that are on this machine already, with other content than the backup's.
+    /// The instance's files that are on this machine already, with other content than the backup's.
     fn differing(&self) -> Vec<String> {
         let differs = |entry: &Entry| {
             let path = self.site.root.join(&entry.path);
@@ -272,8 +285,8 @@ impl<'a> Restore<'a> {
             && !self.was_set_up()
     }
 
-    /// A copy may lack keys that this machine's own folder has. Refuses a copy whose stamp shows that, and warns of any other
-    /// earlier backup.
+    /// An off-site backup may lack keys that this machine's own folder has. Refuses one whose stamp shows that, and
+    /// warns of any other earlier backup.
     fn expect_no_better_backup(&self) -> Result {
         let own = self.site.folder(self.source.kind);
         let of_copy = Stamp::Made.read(&self.args.path).map(|it| it.fingerprint);
@@ -299,12 +312,14 @@ impl<'a> Restore<'a> {
                 self.source.name()
             )));
         }
+
         print_wrapped("warning: ", &format!("{what}."));
         Ok(())
     }
 
     fn consent(&self) -> Result {
         self.expect_no_better_backup()?;
+
         for entry in &self.configuration.files {
             if let Some(from) = &entry.from {
                 let to = self.site.root.join(&entry.path);
@@ -317,6 +332,7 @@ impl<'a> Restore<'a> {
         for (from, to) in &self.moves.whole {
             print_wrapped("note: ", &format!("{from:?} comes back as {to}."));
         }
+
         let differing = self.differing().join(", ");
         if !differing.is_empty() {
             let fate = if self.is_second_attempt() {
@@ -371,10 +387,10 @@ impl<'a> Restore<'a> {
         Ok(lock)
     }
 
-    /// Writes the configuration, and takes the folder over.
+    /// Writes the configuration, and imports the backup folder.
     ///
-    /// Call this only until the state is back. A file that is gone since, such as a checkpoint that `dta login
-    /// accept-log` has put aside, must not come back.
+    /// Call this only until the state is restored. A file that is gone since, such as a checkpoint that
+    /// `dta login accept-log` has moved aside, must not come back.
     fn lay_out(&self) -> Result {
         let site = &self.site;
         layout::write(
@@ -385,13 +401,15 @@ impl<'a> Restore<'a> {
             &self.moves,
         )?;
         site.write_missing(&[])?;
+
         self.source
             .folder
             .as_deref()
             .map_or(Ok(()), |copy| self.take_folder(copy))
     }
 
-    /// The next copy off the machine mirrors this machine's folder, so that must have the earlier backups and the old log.
+    /// Copies the backup folder into this machine's own. The next off-site backup mirrors that folder, so it must have
+    /// the earlier backups and the old log.
     fn take_folder(&self, copy: &Path) -> Result {
         let user = self.source.kind.user();
         let own = self.site.folder(self.source.kind);
@@ -421,9 +439,11 @@ impl<'a> Restore<'a> {
                     .arg(&own),
             )?;
             steps::succeed(Command::new("sync").arg("-f").arg(&own))?;
+
             raw::remove_if_there(&Stamp::Copied.path(&own)).map_err(at(&own))?;
             fs::remove_file(&arriving).map_err(at(&arriving))?;
         }
+
         self.site.give_all(&own, user)
     }
 
@@ -432,6 +452,7 @@ impl<'a> Restore<'a> {
         let Some(listener) = Listener::of(&self.site.directory(), role) else {
             return self.args.certificate.expect_none(role);
         };
+
         let (flags, [chain, key]) = (&self.args.certificate, &listener.files);
         let is_whole = chain.exists() && (key.exists() || flags.tls_key.is_some());
         if !is_whole && !flags.has_any() {
@@ -444,6 +465,7 @@ impl<'a> Restore<'a> {
             );
             print_wrapped("", &what);
         }
+
         let answers = if is_whole {
             flags.clone()
         } else {

@@ -36,6 +36,7 @@ impl DtaRestore<'_> {
         if self.flags.audit.is_some() || self.flags.log_is_lost {
             return self.named_log();
         }
+
         let own = self.staging.state_dir.join(AUDIT_DIR);
         if !entries(&own).is_empty() {
             return self.expect_whole(own).map(Some);
@@ -67,6 +68,7 @@ impl DtaRestore<'_> {
             );
             return Err(refused(what).remedy_is("name the directory `audit` of the old state, or leave out --audit to begin a new log"));
         }
+
         self.expect_whole(log).map(Some)
     }
 
@@ -93,6 +95,7 @@ impl DtaRestore<'_> {
         if !self.flags.new_hsm {
             expect_entries_since(since, first.unwrap_or_default())?;
         }
+
         // An earlier restore may have gone back to this very generation.
         if latest <= Some(self.backup.generation()) || self.flags.accept_older {
             return Ok(());
@@ -117,6 +120,7 @@ impl DtaRestore<'_> {
         else {
             return Ok(None);
         };
+
         let verify = |folder: &PathBuf| -> Result<_> {
             let mut shards = entries(&folder.join(AUDIT_DIR));
             // A restore needs no archived shard, and reading them all can take long.
@@ -139,7 +143,7 @@ impl DtaRestore<'_> {
         })
     }
 
-    /// Returns the log's number of entries.
+    /// Verifies a log against the backup's checkpoint and `later`. Returns its number of entries.
     fn verify(&self, log: &Path, later: Option<&Checkpoint>, shards: Vec<PathBuf>) -> Result<u64> {
         let mut known = vec![(
             self.restore.source.state.clone(),
@@ -151,6 +155,7 @@ impl DtaRestore<'_> {
             shards,
             ..VerifyOptions::default()
         };
+
         let report = auditor::verify(log, &self.key, options)
             .context(format!("cannot use the log in {}", log.display()))?;
         Ok(report.size)
@@ -160,7 +165,8 @@ impl DtaRestore<'_> {
         anchor_path(&self.anchor, self.key.origin())
     }
 
-    /// The checkpoint of a log that has ended is evidence, but the authority would hold it against the new log.
+    /// Renames the ended log's last checkpoint. It is evidence, but the authority would refuse the new log because of
+    /// it.
     pub(super) fn put_anchor_aside(&self) -> Result {
         let anchor = self.anchor_file();
         if !anchor.exists() {

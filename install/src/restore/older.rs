@@ -1,4 +1,4 @@
-//! A backup and an HSM that are of different ages, and the ways back that remain.
+//! Detects a backup and an HSM that are from different times, and names the ways to restore that remain.
 
 use base::Result;
 use base::error::{causes, refused};
@@ -26,6 +26,7 @@ impl DtaRestore<'_> {
         let later = known.filter(|it| {
             it.authority_id() == own.authority_id() && it.manifests().len() > own.manifests().len()
         });
+
         let epoch = epoch_of(own);
         match later.map(|chain| epoch_of(&chain)).max() {
             None => Ok(()),
@@ -60,6 +61,7 @@ impl DtaRestore<'_> {
         if self.flags.new_hsm {
             return None;
         }
+
         // The token has just accepted this PIN, so the login costs no attempt.
         let child = spawn_hsm(&self.hsm_site().config("hsm")).ok()?;
         let labels = child.client().list_keys(SEAL_KEY_PREFIX).ok()?;
@@ -94,7 +96,7 @@ impl DtaRestore<'_> {
         ))
     }
 
-    /// The oldest first.
+    /// The folder's backups, oldest first.
     fn backups_in_the_folder(&self) -> Vec<Set> {
         let folder = self.restore.source.folder.as_deref();
         folder.map(Set::all_in).unwrap_or_default()

@@ -72,6 +72,7 @@ impl DtaRestore<'_> {
                 chain: self.backup.chain(),
             }),
         };
+
         let approvals = planning.agree()?;
         let pins = self.pins()?;
 
@@ -110,6 +111,7 @@ impl DtaRestore<'_> {
         if flags.without_pins || !flags.pins.is_empty() {
             return Ok(flags.pins.clone());
         }
+
         print_wrapped(
             "",
             "Whoever has the lost HSM could have signed this backup. A customer's customer.toml shows that it has the true keys.",
@@ -130,6 +132,7 @@ impl DtaRestore<'_> {
         let Some(domain) = &self.backup.chain().current().domain else {
             return Vec::new();
         };
+
         let files = self.shares();
         let set_id = domain.set.set_id().to_string();
         let share_of = |key: &PathBuf| {
@@ -144,7 +147,7 @@ impl DtaRestore<'_> {
         self.flags.holder_keys.iter().filter_map(share_of).collect()
     }
 
-    /// Verifies the ceremony's records, and has the machine go by the new node key.
+    /// Verifies the ceremony's records, and installs the new node key on this machine.
     pub(super) fn adopt_new_node(&self) -> Result {
         let records = self.records();
         if !records.exists() {
@@ -155,6 +158,7 @@ impl DtaRestore<'_> {
             return Err(failed(what)
                 .remedy_is("run this command in the directory in which the recovery was held"));
         }
+
         steps::verify_records(&records, &self.plan_file())?;
         let plan = files::read_text(&self.plan_file(), LONGEST_FILE)?;
         ceremony::cli::last_plan::keep(self.site, self.next_epoch(), &plan);

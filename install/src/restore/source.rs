@@ -29,7 +29,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// `chosen` is one of the files of the folder `path`.
+    /// Finds the backup that `path` names. `chosen` selects one of that folder's files.
     pub(super) fn at(path: &Path, chosen: Option<&Path>) -> Result<Self> {
         recovery_key::refuse_as_argument(path)?;
         let source = match chosen {
@@ -37,6 +37,7 @@ impl Source {
             None if path.is_dir() => Self::of_set(&newest_in(path)?, Some(path)),
             None => Self::of_file(path)?,
         };
+
         if !source.state.exists() {
             return Err(
                 refused(format!("{} is missing", source.state.display())).remedy_is(COPY_AGAIN)
@@ -63,6 +64,7 @@ impl Source {
             let folder = real.parent().filter(|it| Stamp::Made.path(it).exists());
             return Ok(Self::of_set(&set, folder));
         }
+
         Ok(Self {
             kind: kind_of(file)?,
             state: file.to_owned(),
@@ -80,11 +82,13 @@ impl Source {
             .into_owned()
     }
 
-    /// Reads the configuration, and holds the state against it. Asks for a login's recovery key unless `key` has it.
+    /// Reads the configuration, and checks the state's hash against it. Asks for a login service's recovery key unless
+    /// `key` has it.
     pub(super) fn read_configuration(&self, key: Option<&Path>) -> Result<Option<Configuration>> {
         let Some(file) = &self.configuration else {
             return Ok(None);
         };
+
         let bytes = raw::read_regular(file, LONGEST_CONFIGURATION)
             .map_err(|error| failed(format!("cannot read {}: {error}", file.display())))?;
         let json = match self.kind {
@@ -138,7 +142,7 @@ fn chosen_in(folder: &Path, file: &Path) -> Result<Set> {
         })
 }
 
-/// Never passes over a newer backup in silence.
+/// The folder's newest backup. Never silently skips a newer one that is incomplete.
 fn newest_in(folder: &Path) -> Result<Set> {
     let mut all = Set::all_in(folder);
     // A copy that was interrupted may have the stamp, but not its backup.
@@ -169,6 +173,7 @@ fn newest_in(folder: &Path) -> Result<Set> {
     let Some(file) = lacking(&newest) else {
         return Ok(newest);
     };
+
     let otherwise = match all.iter().rfind(|set| set.is_whole()) {
         Some(whole) => format!(
             "take an earlier backup with --backup {}",

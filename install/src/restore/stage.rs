@@ -28,7 +28,7 @@ pub(super) enum Stage {
 }
 
 impl Stage {
-    /// `is_damaged` judges the state in a directory.
+    /// Finds the stage. `is_damaged` checks the state in a directory.
     pub(super) fn of(staging: &Staging, is_damaged: impl Fn(&Path) -> bool) -> Self {
         let has_state = |directory: &Path| directory.join(STATE).exists() && !is_damaged(directory);
         let state_dir = &staging.state_dir;
@@ -60,11 +60,12 @@ fn awaits_unlock(state_dir: &Path) -> bool {
     awaits
 }
 
-/// Whether the operator has yet to finish a restore of this site.
+/// Whether the operator has yet to finish a restore of this instance.
 pub(crate) fn is_unfinished(site: &Site) -> bool {
     if !site.etc(RESTORING).exists() {
         return false;
     }
+
     // A login has only the marker, and so has a D-TA whose configuration is not back yet.
     let Ok(state_dir) = site.path("authority", "state_dir") else {
         return true;
@@ -75,6 +76,7 @@ pub(crate) fn is_unfinished(site: &Site) -> bool {
     if status.is_ok_and(|status| status.state == AuthorityState::Unlocked) {
         return false;
     }
+
     // Opening the state would lock out an authority that is starting.
     Stage::of(&Staging::new(site.directory().join(state_dir)), |_| false) != Stage::Over
 }

@@ -63,6 +63,7 @@ impl Staging {
             move_into(&self.state_dir, &new)?;
             fs::remove_dir(&self.arrived).map_err(at(&self.arrived))?;
         }
+
         Ok(replaced)
     }
 }

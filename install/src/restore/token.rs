@@ -42,6 +42,7 @@ impl DtaRestore<'_> {
                 && fits(&flags.token_label, &hsm.key.token_label)
                 && fits(&flags.token_serial, &hsm.key.hsm)
         };
+
         let hsms = CurrentHsm::all(self.site, self.backup.chain().current(), None);
         match hsms
             .into_iter()
@@ -63,6 +64,7 @@ impl DtaRestore<'_> {
                 .filter(HsmService::has_unit)
                 .map(|service| service.instance);
         };
+
         let is_another = configuration.hsm_instances.contains(name);
         Some(if is_another {
             Site::at(name, &self.site.root)
@@ -78,6 +80,7 @@ impl DtaRestore<'_> {
         if has_own_token && site.tokens().exists() {
             site.give_all(&site.tokens(), SERVICE_USER)?;
         }
+
         let is_own_token_meant = has_own_token && !self.names_a_token();
         let makes_a_token = is_own_token_meant && self.flags.new_hsm;
         if is_own_token_meant && !makes_a_token {
@@ -85,7 +88,7 @@ impl DtaRestore<'_> {
         }
         let mut keys = self.token_settings(site, makes_a_token)?;
 
-        // The lost HSM's PIN must not cost the new one a try.
+        // The lost HSM's PIN must not cost the new one an attempt.
         let mut file = pin_file(site)?;
         let given = self.flags.token.pin_file.as_deref();
         let is_stale = !file.exists() || self.flags.new_hsm || self.names_a_token();
@@ -101,18 +104,20 @@ impl DtaRestore<'_> {
                 );
                 console::print_wrapped("note: ", &note);
             }
+
             self.keep_old(&file)?;
             fs::create_dir_all(file.with_file_name("")).map_err(at(&file))?;
             // Root loads the vendor's library as this file's owner.
             site.put(&file, pin.as_bytes(), (SERVICE_USER, None), 0o600)?;
         }
+
         self.configure(site, &keys)?;
         if makes_a_token {
             software_token(site)?;
         }
 
         let tried = steps::try_hsm(site);
-        // The next run asks again, and spends no try of the token on the same PIN.
+        // The next run asks again, and spends none of the token's attempts on the same PIN.
         if tried.is_err() && is_typed {
             fs::remove_file(&file).map_err(at(&file))?;
         }
@@ -160,6 +165,7 @@ impl DtaRestore<'_> {
         if self.flags.new_hsm {
             return error;
         }
+
         let manifest = self.backup.chain().current();
         let tokens = manifest
             .hsm_keys
@@ -174,6 +180,7 @@ impl DtaRestore<'_> {
             remedy +=
                 ". If no such HSM is left, pass --new-hsm, and the domain set recovers the D-TA";
         }
+
         error.remedy_is(remedy)
     }
 
@@ -317,6 +324,7 @@ fn expect_tokens(site: &Site) -> Result {
     if !entries(&tokens).is_empty() {
         return Ok(());
     }
+
     fs::create_dir_all(tokens.with_file_name("")).map_err(at(&tokens))?;
     let what = format!(
         "this trial's HSM is the directory {}, which is missing or empty",

@@ -45,6 +45,7 @@ impl ConsoleArgs {
             self.console_listen,
             ("console", "listen"),
         )?;
+
         let Some(chain) = &self.console_cert else {
             return Ok(());
         };
@@ -55,6 +56,7 @@ impl ConsoleArgs {
                 ("console", "tls_cert"),
             );
         };
+
         let renewal = Renewal {
             source: Source::Files(chain, self.console_key.as_deref()),
             ca_file: None,
@@ -64,12 +66,13 @@ impl ConsoleArgs {
     }
 }
 
-/// The console calls the portal, which is to have this chain and key.
+/// Fails unless the console, which calls the portal, will trust the portal's chain.
 pub(super) fn expect_trust_in([chain, key]: &[Handed; 2], ca_file: Option<&Path>) -> Result {
     let read = brought([&chain.source, &key.source], ["--tls-cert", "--tls-key"])?;
     if is_trusted(&read.chain, ca_file)? {
         return Ok(());
     }
+
     let what = format!(
         "the console would not trust the issuer of {}",
         chain.source.display()
@@ -79,7 +82,7 @@ pub(super) fn expect_trust_in([chain, key]: &[Handed; 2], ca_file: Option<&Path>
     ))
 }
 
-/// A console that can work, before anything is written.
+/// A console's validated settings, before anything is written.
 pub(crate) struct Console<'a> {
     args: &'a ConsoleArgs,
     url: Origin,
@@ -96,11 +99,13 @@ impl<'a> Console<'a> {
             Some(listen) => listen,
             None => usual_address(url.authority())?,
         };
+
         // Cookies know no ports.
         if url == issuer || (url.is_https() && url.host() == issuer.host()) {
             return Err(usage("the console must not share the login's host name")
                 .remedy_is("name another with --console"));
         }
+
         if let Some((chain, key)) = args.console_cert.as_ref().zip(args.console_key.as_ref()) {
             brought([chain, key], ["--console-cert", "--console-key"])?;
         } else if !listen.ip().is_loopback() {
@@ -108,6 +113,7 @@ impl<'a> Console<'a> {
                 "pass --console-cert and --console-key, or a loopback address as --console-listen behind a reverse proxy",
             ));
         }
+
         if listen.port() < 1_024 {
             return Err(usage(format!(
                 "the console may not listen on port {}",
@@ -116,6 +122,7 @@ impl<'a> Console<'a> {
             .remedy_is("give --console or --console-listen a port above 1023"));
         }
         expect_free(listen, "give the console another port with --console")?;
+
         Ok(Self {
             args,
             url: url.clone(),
@@ -142,6 +149,7 @@ impl<'a> Console<'a> {
             ("verifier_socket", socket(site, "console.sock")),
             ("monitor_listen", format!("127.0.0.1:{port}").into()),
         ];
+
         let ca_file = crate::certificate::recorded_ca(site).or(ca_file.map(Path::to_owned));
         for (key, file, copy) in [
             ("tls_cert", &self.args.console_cert, "console.pem"),
@@ -154,6 +162,7 @@ impl<'a> Console<'a> {
                 keys.push((key, path(&file.place)));
             }
         }
+
         site.write_missing(&[site.configuration("console", &keys)])
     }
 }

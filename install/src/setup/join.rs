@@ -26,6 +26,7 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
             "move it to PostgreSQL first (docs/guide/login/several-machines.md), and copy the directory again",
         ));
     }
+
     let portal = Portal::of(site, &args.login, &args.listener, config.page())?;
     let proxy_of_first = outbound::of_directory(first)?;
     let mut copies = Copies {
@@ -42,6 +43,7 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
         logo,
         ..
     } = copies;
+
     let secret_paths = Vec::from_iter(secrets.iter().map(|(name, _)| site.etc(name)));
     site.refuse_others(
         (texts.iter().map(|(path, text)| (path, text.as_bytes()))).chain(
@@ -50,6 +52,7 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
                 .zip(secrets.iter().map(|(_, text)| text.as_bytes())),
         ),
     )?;
+
     make_directories(site)?;
     site.write_missing(&texts)?;
     for (name, text) in &secrets {
@@ -59,7 +62,7 @@ pub(super) fn join(site: &Site, args: &SetupArgs, first: &Path) -> Result {
         files::replace(&path, &bytes, files::Privacy::Public)?;
     }
 
-    // This machine may be in another network than the first, so its shell has the first word.
+    // This machine may be in another network than the first, so its shell's proxy takes precedence.
     let customer = Config::read(&site.config("verifier"))?.customer;
     let customer = client::Config::load(&customer).map_err(client::failure::config)?;
     let proxy = outbound::of_shell(&customer).or(proxy_of_first);
@@ -94,6 +97,7 @@ pub(crate) fn keys_in(site: &Site, first: &Path) -> Result<KeySet> {
         pins.remove("key_file");
         copies.keep(&name, pins.to_string())?;
     }
+
     Ok(KeySet {
         customer: customer.to_string(),
         settings,
@@ -117,6 +121,7 @@ impl Copies<'_> {
         for (key, value) in own_keys(self.site) {
             file[key] = value.to_string().parse().map_err(failed)?;
         }
+
         for (key, item) in file.iter_mut() {
             match key.get() {
                 "customer" | "stock_customer" => self.customer(item)?,
@@ -137,6 +142,7 @@ impl Copies<'_> {
                 _ => {}
             }
         }
+
         self.keep("verifier.toml", file.to_string())
     }
 
@@ -216,6 +222,7 @@ impl Copies<'_> {
             true => self.first.join(&*name),
             false => self.first.join(&named),
         };
+
         let content = read(&source).map_err(|error| {
             Error::from(error).remedy_is(format!(
                 "copy {} from the other machine to {}",
@@ -223,6 +230,7 @@ impl Copies<'_> {
                 source.display()
             ))
         })?;
+
         let decor = path.decor().clone();
         *path = (&*name).into();
         *path.decor_mut() = decor;

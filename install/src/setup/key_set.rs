@@ -33,7 +33,7 @@ pub(crate) struct KeySet {
 }
 
 impl KeySet {
-    /// Has the site's files name these keys. The caller reloads the verifier.
+    /// Writes these keys, and points the instance's configuration at them. The caller reloads the verifier.
     pub(crate) fn install(&self, site: &Site) -> Result {
         cli_support::files::use_usual_umask();
         let file = site.config("verifier");
@@ -110,6 +110,7 @@ pub(crate) fn settle(site: &Site) -> Result {
         files::replace(&usual, &files::read(&next, LONGEST_FILE)?, Privacy::Public)?;
         site.change("verifier", &[("customer", Some(CUSTOMER.to_owned()))])?;
     }
+
     raw::remove_if_there(&next).map_err(at(&next))?;
     delete_drafts(site)
 }
@@ -155,7 +156,8 @@ pub(crate) fn delete_old(site: &Site) -> Result {
     raw::remove_if_there(&list).map_err(at(&list))
 }
 
-/// How a file in the site's directory names `file`. A restore may lay that directory out below another root.
+/// The path by which a file in the instance's directory names `file`. A restore may put that directory below another
+/// root.
 pub(crate) fn name_in(site: &Site, file: &Path) -> String {
     let below = file.strip_prefix(site.directory()).map(Path::to_owned);
     let name = below.or_else(|_| std::path::absolute(file));
@@ -164,7 +166,7 @@ pub(crate) fn name_in(site: &Site, file: &Path) -> String {
         .to_string()
 }
 
-/// An interrupted run may have listed other files.
+/// Adds files to the list of old keys. An interrupted run may have listed others already.
 fn list_as_old(site: &Site, old: Vec<PathBuf>) -> Result {
     let mut names = listed(site)?;
     names.extend(old.iter().map(|file| name_in(site, file)));

@@ -30,7 +30,7 @@ pub(crate) const ID_TOKEN_KEYS: [(&str, Algorithm); 2] = [
 
 pub(crate) struct Login<'a> {
     pub(crate) issuer: &'a Origin,
-    /// Its `customer.toml`.
+    /// The login service's `customer.toml`.
     pub(crate) customer: &'a Path,
     pub(crate) console: Option<&'a Console<'a>>,
 }
@@ -46,11 +46,13 @@ pub(crate) fn set_up(
         customer,
         console,
     } = *login;
+
     let portal = Portal::of(site, args, listener, issuer)?;
     let ca_file = listener.certificate.ca_file.as_deref();
     if let (Some(_), Some(given)) = (console, &portal.given) {
         expect_trust_in(given, ca_file)?;
     }
+
     let config = client::Config::load(customer).map_err(failure::config)?;
     let key = config
         .key
@@ -58,6 +60,7 @@ pub(crate) fn set_up(
         .ok_or_else(|| failed(format!("{} names no `key_file`", customer.display())))?
         .to_pem()
         .map_err(failed)?;
+
     let mut texts = copy_of_customer(site, customer)?;
     let (file, keys) = verifier(site, args, issuer);
     texts.push((
@@ -69,12 +72,14 @@ pub(crate) fn set_up(
         let text = files::read_text(ca, base::text::LONGEST_FILE)?;
         texts.push((site.etc(DATABASE_CA), text.to_string()));
     }
+
     // Running setup again must not fail over the line that an earlier release did not write.
     texts.retain(|(path, text)| {
         fs::read_to_string(path).ok() != Some(text.replace("require_proof = true\n", ""))
     });
     site.refuse_others(texts.iter().map(|(path, text)| (path, text.as_bytes())))?;
-    // Do these before writing anything, since the database may be away and a D-TA sealed.
+
+    // Do these before writing anything, since the database may be down and a D-TA sealed.
     if let Some(url) = &args.database {
         let (password, ca) = (
             args.database_password_file.clone(),
@@ -87,6 +92,7 @@ pub(crate) fn set_up(
             );
         }
     }
+
     login_server::verifier::Config::expect_people(&config)?;
     client::outbound::follow(&site.directory());
     let proxy = outbound::of_shell(&config);
@@ -95,6 +101,7 @@ pub(crate) fn set_up(
     make_directories(site)?;
     site.write_missing(&texts)?;
     outbound::pass_on(site, proxy, issuer)?;
+
     site.secret("customer.key", key.as_bytes(), VERIFIER)?;
     site.secret("server-share", share.as_bytes(), VERIFIER)?;
     for (file, algorithm) in ID_TOKEN_KEYS {
@@ -107,6 +114,7 @@ pub(crate) fn set_up(
             VERIFIER,
         )?;
     }
+
     portal.certify(site, listener)?;
     database::set_up(&site.config("verifier"), false)?;
     console.map_or(Ok(()), |console| console.write(site, issuer, ca_file))
@@ -138,6 +146,7 @@ fn copy_of_customer(site: &Site, path: &Path) -> Result<Vec<(PathBuf, String)>> 
     let read = |path: &Path| files::read_text(path, base::text::LONGEST_FILE);
     let mut table = base::text::parse(&read(path)?, str::parse::<toml::Table>).map_err(failed)?;
     table.insert("key_file".to_owned(), "customer.key".into());
+
     let mut texts = Vec::new();
     for (dta, number) in table
         .get_mut("dta")
@@ -152,6 +161,7 @@ fn copy_of_customer(site: &Site, path: &Path) -> Result<Vec<(PathBuf, String)>> 
             texts.push((site.etc(file), text));
         }
     }
+
     texts.push((site.etc("customer.toml"), table.to_string()));
     Ok(texts)
 }
@@ -175,6 +185,7 @@ fn verifier(site: &Site, args: &LoginArgs, issuer: &Origin) -> (PathBuf, String)
         ("require_proof", true.into()),
         monitor,
     ]);
+
     let database = [
         ("database.url", args.database.as_deref()),
         (
@@ -193,6 +204,7 @@ fn verifier(site: &Site, args: &LoginArgs, issuer: &Origin) -> (PathBuf, String)
             .into_iter()
             .filter_map(|(key, text)| Some((key, text?.into()))),
     );
+
     site.configuration("verifier", &keys)
 }
 
@@ -211,7 +223,7 @@ pub(super) fn own_keys(site: &Site) -> [(&'static str, Value); 5] {
 /// This machine's portal, before anything is written.
 pub(super) struct Portal {
     pub(super) texts: [(PathBuf, String); 2],
-    /// The name in its certificate. `None` if it does not speak TLS.
+    /// The host name in the portal's certificate. `None` if it does not speak TLS.
     host: Option<String>,
     /// The chain and the key, unless setup makes them.
     given: Option<[Handed; 2]>,
@@ -235,6 +247,7 @@ impl Portal {
             }
             None
         };
+
         let url = issuer.url();
         let listen = listener.listen(
             site,
@@ -251,6 +264,7 @@ impl Portal {
                 "without TLS, --listen must be a loopback address",
             ));
         }
+
         let mut keys = vec![
             ("listen", listen.to_string().into()),
             ("verifier_socket", socket(site, "verifier.sock")),
@@ -260,6 +274,7 @@ impl Portal {
             let [chain, key] = super::tls_files(site, given.as_ref());
             keys.extend([("tls_cert", path(&chain)), ("tls_key", path(&key))]);
         }
+
         let mut proxies = Vec::from_iter(args.balancers.iter().map(ToString::to_string));
         if args.behind_proxy {
             proxies.extend(["127.0.0.1", "::1"].map(str::to_owned));
@@ -270,6 +285,7 @@ impl Portal {
                 ("behind.header", "X-Forwarded-For".into()),
             ]);
         }
+
         Ok(Self {
             texts: [
                 site.configuration("portal", &keys),

@@ -42,6 +42,7 @@ pub fn setup(args: SetupArgs) -> Result {
         }
         (None, None) => set_up_dta(&site(Kind::Dta.users())?, &args.dta, &args.listener)?,
     }
+
     doctor::report([doctor::examine(&Site::at(&args.name, &args.place.root))])
 }
 
@@ -49,6 +50,7 @@ pub(crate) fn set_up_dta(site: &Site, args: &DtaArgs, listener: &ListenArgs) -> 
     let answers = args.answers(site, listener)?;
     let anchor = (args.anchor_dir.clone()).unwrap_or_else(|| site.usual_anchor());
     let texts = texts(site, &answers, &anchor);
+
     let pin_file = site.etc("pin");
     let pin = answers.pin.as_ref().map(|pin| (&pin_file, pin.as_bytes()));
     let wanted = texts
@@ -56,11 +58,13 @@ pub(crate) fn set_up_dta(site: &Site, args: &DtaArgs, listener: &ListenArgs) -> 
         .map(|(path, text)| (path, text.as_bytes()))
         .chain(pin);
     site.refuse_others(wanted)?;
+
     for path in [anchor, site.usual_state(Kind::Dta), site.folder(Kind::Dta)] {
         site.private_directory(&path, "dta-authority")?;
     }
     socket_directory(site)?;
     site.write_missing(&texts)?;
+
     match &answers.pin {
         // Root loads the module as this file's owner, so a ceremony meets what the service will meet.
         Some(pin) if !pin_file.exists() => {
@@ -69,6 +73,7 @@ pub(crate) fn set_up_dta(site: &Site, args: &DtaArgs, listener: &ListenArgs) -> 
         Some(_) => {}
         None => software_token(site)?,
     }
+
     let host = answers.public_authority.host();
     listener.deliver(site, answers.certificate.as_ref(), ("proxy", &host))
 }
@@ -82,6 +87,7 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
     let [monitor, proxy_monitor] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
     let public = || ("public_authority", answers.public_authority.as_str().into());
     let [chain, key] = tls_files(site, answers.certificate.as_ref());
+
     let mut texts = vec![
         site.configuration(
             "hsm",
@@ -129,6 +135,7 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
             format!("[Service]\nReadWritePaths=\"{}\"\n", anchor.display()),
         ),
     ];
+
     if answers.pin.is_none() {
         let (tokens, conf) = (site.tokens(), site.etc("softhsm2.conf"));
         texts.push((
@@ -143,6 +150,7 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
             ),
         ));
     }
+
     texts
 }
 
@@ -184,7 +192,8 @@ pub(crate) fn socket_directory(site: &Site) -> Result {
     Ok(())
 }
 
-/// The service's user owns the PIN file, so that ceremonies run by root load SoftHSM2 as that user too.
+/// Creates a SoftHSM2 token with random PINs. The service's user owns the PIN file, so that ceremonies run by root load
+/// SoftHSM2 as that user too.
 pub(crate) fn software_token(site: &Site) -> Result {
     site.private_directory(&site.tokens(), "dta-hsm")?;
     for (file, user) in [("pin", "dta-hsm"), ("so-pin", "root")] {
@@ -196,6 +205,7 @@ pub(crate) fn software_token(site: &Site) -> Result {
             user,
         )?;
     }
+
     let so_pin = hsm::PinSource::File(site.etc("so-pin")).read()?;
     hsm::make_software_token(
         &std::env::current_exe().map_err(failed)?,

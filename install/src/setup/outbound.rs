@@ -12,14 +12,14 @@ use cli_support::{Site, VERIFIER};
 use client::outbound::{Outbound, PASSWORD, SETTINGS, read_password};
 use login::settings::Origin;
 
-/// The shell's proxy, if it carries the calls to one of these D-TAs. A proxy that root has only for other things is
-/// nothing to the login.
+/// The shell's proxy, if it carries the calls to one of these D-TAs. A proxy that root uses only for other hosts is
+/// ignored.
 pub(crate) fn of_shell(customer: &client::Config) -> Option<Outbound> {
     Outbound::of_environment()
         .filter(|proxy| customer.dtas.iter().any(|dta| proxy.carries(&dta.endpoint)))
 }
 
-/// The proxy that a site's directory names, with its password.
+/// The proxy that an instance's directory names, with its password.
 pub(crate) fn of_directory(directory: &Path) -> Result<Option<Outbound>> {
     let Some(mut proxy) = Outbound::read(directory)? else {
         return Ok(None);
@@ -28,7 +28,7 @@ pub(crate) fn of_directory(directory: &Path) -> Result<Option<Outbound>> {
     Ok(Some(proxy))
 }
 
-/// Writes the files of `proxy`, unless the site names one already.
+/// Writes the files of `proxy`, unless the instance names one already.
 pub(super) fn pass_on(site: &Site, proxy: Option<Outbound>, issuer: &Origin) -> Result {
     let file = site.etc(SETTINGS);
     let Some(proxy) = proxy.filter(|_| !file.exists()) else {

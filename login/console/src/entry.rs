@@ -1,6 +1,7 @@
 //! The console's sessions. Every request asks the verifier whether its session is still that of a member.
 //!
-//! A form outlasts the session whose page showed it. Its order then waits, and only a click on its review carries it out.
+//! A form outlasts the session whose page showed it. Its action is then held, and only a click on its review page
+//! carries it out.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -32,11 +33,11 @@ use crate::routes::{Acted, NOTHING_HERE, Visit};
 use crate::verifier::{Declined, Verifier};
 
 const SESSION: &str = "session";
-/// Where a member sets out to type the PIN for an order. They come back to its review.
+/// The path that sends a member to type the PIN for an action. They come back to its review page.
 const CONFIRM: &str = "/confirm";
-/// For so long after its PIN, the console knows the forms of a session. The verifier lets nobody in for that long.
+/// How long after its PIN the console still recognises a session's forms. The verifier ends the session much sooner.
 const REMEMBERED_FOR: Seconds = DAY;
-/// As an order, such a form still fits into what the verifier reads.
+/// A form of this size still fits into one request to the verifier.
 const LONGEST_FORM: usize = 1 << 20;
 const FORM_WITHIN: Duration = Duration::from_secs(15);
 const ALWAYS: [(&str, &str); 4] = [
@@ -58,19 +59,19 @@ pub(crate) struct Console {
 
 struct Session {
     entered: Entered,
-    /// Each form carries it, and no other site can know it. The part before its dot stays the same when the same person
-    /// signs in again in this browser.
+    /// The CSRF token, which each form carries and no other site can know. The part before its dot stays the same when
+    /// the same person signs in again in this browser.
     token: Secret,
-    /// Any page but the review drops it.
+    /// The action that awaits review. Opening any other page drops it.
     waiting: Mutex<Option<Waiting>>,
 }
 
-/// An order that waits for a fresh PIN, or for the click on its review.
+/// An action that waits for a fresh PIN, or for the click on its review page.
 #[derive(Clone)]
 struct Waiting {
     asked: Asked,
     form: Form,
-    /// The review's button carries it, so a click counts only for the order that its page showed.
+    /// The review page's button carries this value, so a click counts only for the action that the page showed.
     ticket: Secret,
 }
 
@@ -108,12 +109,14 @@ impl Session {
         same(form.get("token").unwrap_or_default(), &self.token.0)
     }
 
-    /// The order that a form to `path` gives, and the form that it was typed into. Any order that was waiting is gone then.
+    /// Returns the action that a form sent to `path` asks for, and the form that it was typed into. Clears any pending
+    /// action.
     fn order_by(&self, path: &str, sent: &Form) -> Option<(Asked, Form)> {
         let waiting = lock(&self.waiting).take();
         if path != REVIEW {
             return Some((Asked::of(path, sent)?, sent.clone()));
         }
+
         let shown =
             waiting.filter(|waiting| sent.get("ticket") == Some(waiting.ticket.0.as_str()))?;
         Some((shown.asked, shown.form))
@@ -153,6 +156,7 @@ impl Host for Console {
                 &error,
             )
         });
+
         for (name, value) in ALWAYS {
             answer
                 .headers_mut()
@@ -182,6 +186,7 @@ impl Console {
             head.uri.path(),
             Form::parse(head.uri.query().unwrap_or_default().as_bytes()),
         );
+
         if let Some(file) = pages::file(path) {
             return Ok(file);
         }
@@ -194,6 +199,7 @@ impl Console {
                 .send_to_login(&[("prompt", "login")], REVIEW)
                 .await;
         }
+
         let (session, member) = match self.session(head).await {
             Err(Declined::SignedOut) if head.method == Method::GET => {
                 let recent = (SESSION_LIFE - MINUTE).to_string();
@@ -211,6 +217,7 @@ impl Console {
             }
             found => found?,
         };
+
         let logout = self.party.logout(&session.entered).await?;
         let visit = Visit {
             verifier: &self.verifier,
@@ -231,6 +238,7 @@ impl Console {
             let none = "no change is waiting for you. If it has not been made, send its form again";
             visit.frame.mistake(409, none)
         };
+
         if head.method != Method::POST {
             let waiting = match path {
                 REVIEW => lock(&session.waiting).clone(),
@@ -252,7 +260,7 @@ impl Console {
                 _ => visit.frame.mistake(404, NOTHING_HERE),
             });
         };
-        // A PIN has been typed since the form was shown, and a PIN never stands for consent to an order.
+        // A PIN has been typed since the form was shown, and a PIN never stands for consent to an action.
         if !session.has_shown(&sent) {
             session.keep(asked, form);
             return Ok(see_other(REVIEW));
@@ -263,7 +271,7 @@ impl Console {
         let seen = sent.get("seen").filter(|_| path == REVIEW);
         Ok(match visit.act(asked.clone().reviewed(seen), &form).await {
             Acted::Settled(reply) => reply,
-            // The order waits without `seen`, because whoever types the PIN gets a review of their own.
+            // The action is held without `seen`, because whoever types the PIN gets a review of their own.
             Acted::Waits(reply) => {
                 session.keep(asked, form);
                 reply
@@ -277,6 +285,7 @@ impl Console {
         let sent = session.form_in(body).await?;
         let order = session.order_by(head.uri.path(), &sent);
         let (asked, form) = order.ok_or(Declined::SignedOut)?;
+
         session.keep(asked, form);
         Ok(pages::kept())
     }
@@ -285,6 +294,7 @@ impl Console {
         let Some(entered) = self.party.receive(head, query, state).await? else {
             return Ok(see_other("/"));
         };
+
         // The PIN of another member at this browser does not confirm the first one's form.
         let earlier = self
             .session_of(head)
@@ -294,6 +304,7 @@ impl Console {
             None => Secret::long(),
         };
         let waiting = earlier.and_then(|old| lock(&old.waiting).take());
+
         let session = Session {
             token: Secret(format!("{}.{}", lineage.0, Secret::long().0)),
             waiting: Mutex::new(waiting.filter(|_| entered.wanted == REVIEW)),
@@ -305,10 +316,12 @@ impl Console {
             return Err(refused("the login's clock is behind the console's"));
         }
         self.membership(&session).await?;
+
         let wanted = see_other(&session.entered.wanted);
         let mut sessions = lock(&self.sessions);
         sessions.retain(|_, session| now() < session.entered.claims.auth_time + REMEMBERED_FOR);
         sessions.insert(base::sha256(cookie.0.as_bytes()), Arc::new(session));
+
         let wanted = self.party.set_cookie(wanted, state, "", 0);
         Ok(self
             .party

@@ -31,6 +31,7 @@ pub(crate) fn filter_of(query: &Form) -> Option<EventFilter> {
         ),
         None => None,
     };
+
     Some(EventFilter {
         what: typed(query, "what"),
         client: typed(query, "app"),
@@ -54,6 +55,7 @@ pub(crate) fn older_than(shown: &[Event], query: &Form, filter: &EventFilter) ->
         0
     };
     let skip = before + shown.iter().filter(|event| event.at == until).count();
+
     let kept = ["name", "what", "app", "day"]
         .into_iter()
         .filter_map(|name| Some((name, query.get(name)?)));

@@ -1,9 +1,11 @@
-//! The process `dta console`: plain HTML forms, with which a help desk and administrators give orders to the verifier.
+//! The process `dta console`: plain HTML forms, with which a help desk and administrators send requests to the
+//! verifier.
 //!
 //! The console holds no secret but its TLS key and its members' sessions, and decides nothing. It is an application of
-//! the login, and sends each order to the verifier with the access token of the member who gave it.
+//! the login service, and sends each request with the access token of the member who made it. It uses the types of
+//! `login` and `login_server`, but never opens their database.
 //!
-//! This file is the process, `entry` has the sessions, `orders` reads the forms, `routes` answers each address, and
+//! This file is the process, `sessions` has the sessions, `actions` reads the forms, `routes` answers each address, and
 //! `pages` has the HTML.
 #![forbid(unsafe_code)]
 
@@ -53,7 +55,8 @@ pub struct Config {
     pub ca_file: Option<PathBuf>,
     verifier_socket: Option<PathBuf>,
     monitor_listen: Option<Loopback>,
-    /// These two are of releases whose console decided itself, on the operator socket.
+    /// `group` and `operator_socket` come from older releases, whose console made its own decisions and used the
+    /// operator socket.
     group: Option<String>,
     operator_socket: Option<PathBuf>,
 }
@@ -62,6 +65,7 @@ impl Config {
     /// Paths are relative to the file's directory.
     pub fn read(file: &Path) -> Result<Self> {
         let mut config: Self = server_support::config::load(file)?;
+
         let paths = [
             &mut config.tls_cert,
             &mut config.tls_key,
@@ -72,6 +76,7 @@ impl Config {
         for path in paths.into_iter().flatten() {
             *path = file.with_file_name("").join(&*path);
         }
+
         config.verifier()?;
         Ok(config)
     }
@@ -91,6 +96,7 @@ impl Config {
                 Error::new(Exit::Usage, "console.toml has no `verifier_socket`")
                     .remedy_is("name console.sock, which is beside the verifier's operator socket")
             })?;
+
         let claimed = self.group.clone().map(|group| HelpDesk {
             group,
             application: self.client_id().to_owned(),
@@ -107,6 +113,7 @@ pub fn run(file: &Path) -> Result {
     process::begin(server_support::reload::name_changes(file))?;
     let config = Config::read(file)?;
     login_server::web::use_proxy_beside(file);
+
     process::runtime()
         .map_err(failed)?
         .block_on(serve(file, config, inherited))
@@ -129,11 +136,13 @@ async fn serve(file: &Path, config: Config, inherited: Inherited) -> Result {
             ));
         }
     };
+
     let console = Arc::new(Console::new(&config)?);
     let listeners = inherited.or_bind(Some(listen)).await.map_err(|error| {
         failed(format!("cannot listen on {listen}: {error}"))
             .remedy_is("check that the `listen` address is free, and its port above 1023")
     })?;
+
     if let Some(address) = config.monitor_listen {
         let metrics = Arc::new(Metrics(tls.clone()));
         tokio::spawn(monitor::serve(
@@ -142,8 +151,10 @@ async fn serve(file: &Path, config: Config, inherited: Inherited) -> Result {
             metrics,
         ));
     }
+
     tracing::info!(%listen, "listening");
     process::notify_ready();
+
     let connections = listener::places(MOST_CONNECTIONS, MOST_CONNECTIONS);
     let terms = || Terms {
         connections: Arc::clone(&connections),
@@ -156,7 +167,7 @@ async fn serve(file: &Path, config: Config, inherited: Inherited) -> Result {
     Ok(())
 }
 
-/// What can go wrong with a console unnoticed is its certificate.
+/// Reports on the TLS certificate, which is the one thing in a console that can go wrong unnoticed.
 struct Metrics(Option<Arc<Renewed<Arc<PublicServer>>>>);
 
 impl Monitored for Metrics {

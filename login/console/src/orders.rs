@@ -1,4 +1,5 @@
-//! The order that a filled form stands for. The console shows and carries out the same value, so the two cannot differ.
+//! The action that a submitted form asks for. The console shows and carries out the same value, so the two cannot
+//! differ.
 
 use login::administration::{AppOrder, UserOrder};
 use login::applications::Form;
@@ -12,7 +13,7 @@ pub(crate) enum Asked {
         user: Newcomer,
         by_mail: bool,
     },
-    /// An order about a user that the help desk may give too.
+    /// A change to a user that the help desk may make too.
     Change {
         name: String,
         change: Change,
@@ -56,6 +57,7 @@ impl Asked {
             full_name: field("full_name"),
             email: field("email"),
         };
+
         Some(match path {
             "/add" => Self::Add {
                 user: newcomer(),
@@ -100,7 +102,7 @@ impl Asked {
         })
     }
 
-    /// The name of the user whom the order concerns, unless it adds one.
+    /// The name of the user whom the action concerns, unless it adds one.
     pub(crate) fn user(&self) -> Option<&str> {
         match self {
             Self::Change { name, .. } | Self::User { name, .. } => Some(name),
@@ -108,8 +110,8 @@ impl Asked {
         }
     }
 
-    /// After a review that showed this `version` of the user or the application. The version of the form's own page counts first, since
-    /// its fields would undo a later change.
+    /// Records the `version` of the user or application that the review page showed. The version on the form's own page
+    /// takes precedence, since its fields would undo a later change.
     pub(crate) fn reviewed(mut self, version: Option<&str>) -> Self {
         if let Self::User { seen, .. } | Self::App { seen, .. } = &mut self {
             *seen = seen.take().or(version.map(str::to_owned));

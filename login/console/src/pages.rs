@@ -29,7 +29,7 @@ use server_support::http::{Reply, reply};
 
 use crate::events::Found;
 
-/// For one field. A browser becomes slow with more.
+/// The limit on suggestions for one field. A browser becomes slow with more.
 pub(crate) const MOST_SUGGESTED: usize = 500;
 const FAILED: &str = "the console got no usable answer from the login. If you have sent a change, check whether it was made. \
                       If this goes on, tell the login's operator, who finds the cause in the console's log";
@@ -83,7 +83,7 @@ pub(crate) fn reason_for(error: &base::Error) -> String {
     FAILED.to_owned()
 }
 
-/// For somebody who has no session.
+/// The error page for somebody who has no session.
 pub(crate) fn problem(status: u16, error: &base::Error) -> Reply {
     let content = html! {
         p { (sentence(&reason_for(error))) }
@@ -92,8 +92,8 @@ pub(crate) fn problem(status: u16, error: &base::Error) -> Reply {
     page(status, "That did not work", html! {}, content)
 }
 
-/// For somebody whose session ended before they sent a form. It has a link and no button, because a form may lead to
-/// this site only.
+/// The page for somebody whose session ended before they sent a form. It has a link and no button, because a form may
+/// lead to this site only.
 pub(crate) fn kept() -> Reply {
     let content = html! {
         p {
@@ -115,6 +115,7 @@ impl Frame<'_> {
             ("Locked devices", counts.locked),
             ("Mails waiting", counts.mails),
         ];
+
         let content = html! {
             @if let Some(alarm) = theft(&logs.findings) {
                 h2 { "Alarm" }
@@ -138,7 +139,7 @@ impl Frame<'_> {
         self.page(200, "Overview", content)
     }
 
-    /// `shield` is the group that puts the user out of the help desk's reach. `groups` are those to suggest.
+    /// A user's page. `protected_group` puts the user out of the help desk's reach. `groups` are those to suggest.
     pub(crate) fn user(
         &self,
         owner: &Owner,
@@ -152,6 +153,7 @@ impl Frame<'_> {
             shares_address_with,
             ..
         } = owner;
+
         let state = match (user.is_disabled(), user.is_unlisted()) {
             (false, _) => badge(Tone::Good, "enabled"),
             (true, false) => badge(Tone::Notice, "disabled"),
@@ -176,6 +178,7 @@ impl Frame<'_> {
                 html! { @if !self.administers { (visible(&user.groups.join(", "))) } },
             ),
         ]);
+
         let row = |device: &DeviceView| {
             let address = format!(
                 "/revoke?name={}&device={}",
@@ -203,6 +206,7 @@ impl Frame<'_> {
             devices.iter().rev().map(row),
             "This user has not set up a device yet.",
         );
+
         let content = html! {
             (facts)
             div.actions {
@@ -239,6 +243,7 @@ impl Frame<'_> {
                 SessionKind::Screen => format!("{app}, on another screen"),
                 SessionKind::Terminal => format!("{app}, in a terminal"),
             };
+
             let end = html! { (naming(user)) (hidden("session", &session.id)) button aria-label={ "End: " (place) } { "End" } };
             vec![
                 html! { (place) },
@@ -247,6 +252,7 @@ impl Frame<'_> {
                 html! { @if may_end { (self.form("/end-session", end)) } },
             ]
         };
+
         let titles = ["Signed in to", "PIN typed", "Last used", "Action"];
         table(
             "Sessions",
@@ -294,6 +300,7 @@ impl Frame<'_> {
     fn actions_on(&self, owner: &Owner) -> Markup {
         let user = &owner.user;
         let form = |path, fields: Markup| self.form(path, html! { (naming(user)) (fields) });
+
         if user.is_disabled() {
             // A verifier of 0.5.0 does not say who has disabled the user.
             let is_the_desks = owner.disabled_by_help_desk.unwrap_or(!user.is_unlisted());
@@ -302,9 +309,11 @@ impl Frame<'_> {
             }
             return form("/enable", html! { button.main { "Enable" } });
         }
+
         let needs_confirming = owner
             .address_source()
             .is_some_and(|source| source.needs_confirming);
+
         html! {
             (form("/invite", html! {
                 button.main { "Invite with a QR code" }
@@ -340,6 +349,7 @@ impl Frame<'_> {
             (tick("mail", "Send the invitation by mail", typed.get("mail").is_some()))
             button.main { "Add and invite" }
         };
+
         let content = html! {
             p {
                 "Applications take the mail address as verified, and the login remembers that you gave it. "
@@ -383,6 +393,7 @@ impl Frame<'_> {
         let Some(sentence) = event.sentence() else {
             return html! { (event.what) " " (event.user) };
         };
+
         let app = match &event.client {
             Some(id) => html! { (self.apps.get(id).unwrap_or(id)) },
             None => html! { em { "(unknown application)" } },
@@ -391,6 +402,7 @@ impl Frame<'_> {
             Ok(_) => html! { em { "(removed user)" } },
             Err(_) => link(&event.user),
         };
+
         html! {
             @for (at, part) in sentence.split("{user}").enumerate() {
                 @if at > 0 { (user) }
@@ -413,6 +425,7 @@ impl Frame<'_> {
             };
             html! { a href=(path) aria-current=[current] { (name) } }
         };
+
         let links = html! {
             nav {
                 (item("/", "Overview"))
@@ -468,10 +481,12 @@ fn invitation(one: &Invited) -> Markup {
         let address = one.email.as_deref().unwrap_or_default();
         return html! { p { "The invitation for " (whom) " was sent to " (address) ". It works until " (until) "." } };
     };
+
     let code = QrCode::new(&url.0).map(|code| code.render::<svg::Color<'_>>().build());
     let code = code.unwrap_or_default();
     // The only markup that `maud` has not made. It has nothing but the library's rectangles.
     let picture = PreEscaped(&code[code.find("<svg").unwrap_or_default()..]);
+
     html! {
         @if one.mail_failed { p id="message" role="alert" { "The mail could not be sent." } }
         p {
@@ -512,6 +527,7 @@ fn chart(days: &[Tally]) -> Markup {
         .max()
         .unwrap_or(0)
         .max(1);
+
     let bar = |day: &Tally| {
         let [right, wrong] =
             [day.logins, day.wrong_pins].map(|count| 100.0 * f64::from(count) / f64::from(most));
@@ -522,6 +538,7 @@ fn chart(days: &[Tally]) -> Markup {
             counted(wrong_pins, "wrong PIN")
         );
         let rounded = |length: f64| format!("{length:.1}");
+
         html! {
             li title=(said) {
                 svg role="img" aria-label=(said) viewBox="0 0 1 100" preserveAspectRatio="none" {
@@ -533,6 +550,7 @@ fn chart(days: &[Tally]) -> Markup {
             }
         }
     };
+
     html! {
         ol.chart { @for day in days { (bar(day)) } }
         p.legend { (badge(Tone::Good, "logins")) (badge(Tone::Notice, "wrong PINs")) "Days end at midnight UTC." }
@@ -607,12 +625,11 @@ fn group_link(group: &str) -> Markup {
     html! { a href=(address_of_group(group)) { (visible(group)) } }
 }
 
-/// With commas between them.
 fn listed(all: &[String], show: fn(&str) -> Markup) -> Markup {
     html! { @for (at, one) in all.iter().enumerate() { @if at > 0 { ", " } (show(one)) } }
 }
 
-/// With the values of the name, the full name and the address.
+/// The fields for the name, the full name and the email address, filled with these values.
 fn person_fields([name, full_name, email]: [&str; 3]) -> Markup {
     html! {
         (input("name", "User name", name, Need::Required))

@@ -26,15 +26,15 @@ const LONGEST_WANTED: usize = 1_024;
 pub struct Party {
     issuer: Origin,
     id: String,
-    /// Its root is the address to come back to.
+    /// The application's own origin, whose root is the redirect URI.
     own: Origin,
-    /// A public client has none.
+    /// The client secret. A public client has none.
     pub secret: Option<Secret>,
     agent: Agent,
     discovery: OnceCell<Value>,
 }
 
-/// Somebody who has come back from the login.
+/// The tokens and claims of somebody who has come back from the login service.
 pub struct Entered {
     pub claims: Claims,
     pub id_token: Secret,
@@ -68,10 +68,12 @@ impl Party {
         format!("{}/", self.own)
     }
 
-    /// `more` are further parameters of the request. The browser's cookie remembers `wanted` meanwhile.
+    /// Redirects to the login service. `more` are further parameters of the request. A cookie remembers `return_path`
+    /// meanwhile.
     pub async fn send_to_login(&self, more: &[(&str, &str)], wanted: &str) -> Result<Reply> {
         let (state, verifier) = (login::random::<16>().to_string(), Secret::long());
         let challenge = BASE64_URL_SAFE_NO_PAD.encode(base::sha256(verifier.0.as_bytes()).0);
+
         let mut url = self.endpoint("authorization_endpoint").await?;
         let address = self.address();
         let own = [
@@ -84,6 +86,7 @@ impl Party {
             ("code_challenge_method", "S256"),
         ];
         let request = [more, &own].concat();
+
         url.query_pairs_mut().append_pair("client_id", &self.id);
         if more
             .iter()
@@ -97,6 +100,7 @@ impl Party {
         } else {
             url.query_pairs_mut().extend_pairs(request);
         }
+
         let wanted = Some(wanted).filter(|wanted| wanted.len() <= LONGEST_WANTED);
         let wanted = BASE64_URL_SAFE_NO_PAD.encode(wanted.unwrap_or_default());
         let kept = Secret(format!("{}.{wanted}", verifier.0));
@@ -122,6 +126,7 @@ impl Party {
         let code = query
             .get("code")
             .ok_or_else(|| refused(query.get("error").unwrap_or("no code was received")))?;
+
         let address = self.address();
         let form = [
             ("grant_type", "authorization_code"),
@@ -130,6 +135,7 @@ impl Party {
             ("code_verifier", verifier),
         ];
         let answer = self.post("token_endpoint", &form).await?;
+
         let (id_token, access_token) = (
             member(&answer, "id_token")?,
             member(&answer, "access_token")?,
@@ -154,7 +160,7 @@ impl Party {
         cookies(&head.headers).find_map(|(found, value)| (found == name).then_some(value))
     }
 
-    /// A `life` of 0 deletes it.
+    /// Sets a cookie. A `life` of 0 deletes it.
     pub fn set_cookie(&self, reply: Reply, name: &str, value: &str, life: Seconds) -> Reply {
         let (name, secure) = (
             self.cookie_name(name),
@@ -178,6 +184,7 @@ impl Party {
             )
             .await
         };
+
         let address = self.discovery.get_or_try_init(discover).await?[name].as_str();
         address
             .and_then(|text| text.parse().ok())
@@ -194,6 +201,7 @@ impl Party {
             )
             .extend_pairs(fields)
             .finish();
+
         let (mut agent, endpoint) = (self.agent.clone(), self.endpoint(endpoint).await?);
         serde_json::from_slice(agent.post(&endpoint, FORM, form.into()).await?.body())
             .map_err(failed)
@@ -213,6 +221,7 @@ impl Party {
             .ok()
             .and_then(|header| DecodingKey::from_jwk(keys.find(&header.kid?)?).ok())
             .ok_or_else(|| failed("the ID token's key is not published"))?;
+
         let mut rules = Validation::new(Algorithm::RS256);
         rules.set_required_spec_claims(&["iss", "aud", "exp"]);
         rules.set_issuer(&[&self.issuer]);

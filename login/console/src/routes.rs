@@ -1,4 +1,4 @@
-//! Which page each address of the console shows, and what the console does with each order.
+//! Which page each address of the console shows, and how the console carries out each action.
 
 mod administration;
 
@@ -28,17 +28,17 @@ type Page = Result<Reply, Declined>;
 pub(crate) struct Visit<'a> {
     pub(crate) verifier: &'a Verifier,
     pub(crate) access_token: &'a Secret,
-    /// Only to leave out the buttons that the verifier would refuse.
+    /// The help desk's settings, used only to leave out the buttons that the verifier would refuse.
     pub(crate) desk: &'a HelpDesk,
     pub(crate) admin_group: Option<&'a str>,
     pub(crate) frame: Frame<'a>,
 }
 
-/// What has become of an order.
+/// What has become of an action.
 pub(crate) enum Acted {
-    /// The order was carried out, or refused.
+    /// The action was carried out, or refused.
     Settled(Reply),
-    /// Nothing has changed. The reply leads to the PIN or to the review, for which the order must be kept.
+    /// Nothing has changed. The reply leads to the PIN or to the review, for which the action must be kept.
     Waits(Reply),
 }
 
@@ -109,6 +109,7 @@ impl Visit<'_> {
                 _ => self.show_to_administrator(path, query).await?,
             })
         };
+
         self.explained(page.await)
     }
 
@@ -128,13 +129,14 @@ impl Visit<'_> {
             most: EVENTS_AT_ONCE as u32 + 1,
             filter: Some(filter.clone()),
         };
+
         let mut more: Vec<Event> = self.order(order).await?;
         let events = more.split_off(more.len().saturating_sub(EVENTS_AT_ONCE));
         let older = events::older_than(&events, query, &filter).filter(|_| !more.is_empty());
         Ok(Found { events, older })
     }
 
-    /// For a field's suggestions, without which a page is still of use.
+    /// User names to suggest in a field. Errors are ignored, since the page works without suggestions.
     async fn user_names(&self) -> Vec<String> {
         let (text, most) = (String::new(), pages::MOST_SUGGESTED as u32);
         let found: Vec<Owner> = self
@@ -148,7 +150,7 @@ impl Visit<'_> {
         found.into_iter().map(|owner| owner.user.name).collect()
     }
 
-    /// Says what `asked` would do, and offers a button that carries it out. `ticket` ties that button to this order.
+    /// Shows what `action` would do, and offers a button that carries it out. `ticket` ties that button to this action.
     pub(crate) async fn review(&self, asked: &Asked, ticket: &Secret) -> Reply {
         let page = async {
             let review = match asked {
@@ -169,14 +171,16 @@ impl Visit<'_> {
             };
             Ok(self.frame.review(review, ticket))
         };
+
         self.explained(page.await)
     }
 
-    /// `form` is what `asked` was read from. It fills the page again after a mistake.
+    /// Carries out `action`. `form` is what it was read from, and fills the page again after a mistake.
     pub(crate) async fn act(&self, asked: Asked, form: &Form) -> Acted {
         if let Err(declined) = self.expect_the_same_user(&asked, form).await {
             return Acted::Settled(self.explained(Err(declined)));
         }
+
         let page = match asked {
             Asked::Add { user, by_mail } => match self.order(Order::Add { user, by_mail }).await {
                 Err(Declined::Other(error)) if error.exit() == Exit::Refused => {
@@ -190,6 +194,7 @@ impl Visit<'_> {
             Asked::Acknowledge(last) => self.acknowledge(last).await,
             Asked::Remind => self.remind().await,
         };
+
         match page {
             Err(Declined::NeedsPin) => Acted::Waits(self.frame.asking_for_pin()),
             Err(Declined::NeedsReview) => Acted::Waits(see_other(pages::review::REVIEW)),
@@ -197,7 +202,7 @@ impl Visit<'_> {
         }
     }
 
-    /// An order names its user, and that name may have passed to somebody else while the user's page was open.
+    /// An action names its user, and that name may have passed to somebody else while the user's page was open.
     async fn expect_the_same_user(&self, asked: &Asked, form: &Form) -> Result<(), Declined> {
         match asked.user().zip(form.get("sub")) {
             Some((name, sub)) if self.owner(name).await?.user.id.to_string() != sub => Err(

@@ -26,10 +26,10 @@ pub(crate) struct Member {
 }
 
 pub(crate) struct Field {
-    /// As in an `[[app]]` table.
+    /// The key, as in an `[[app]]` table.
     pub(crate) key: &'static str,
     pub(crate) kind: Kind,
-    /// With the word of applications' own manuals, where they have one.
+    /// The label includes the term that applications' own manuals use, where they have one.
     pub(crate) label: &'static str,
     /// What only the form says after the label.
     pub(crate) hint: &'static str,
@@ -130,6 +130,7 @@ pub(crate) fn of(form: &Form) -> Terms {
             .map(str::trim)
             .filter(|text| !text.is_empty())
     };
+
     let value = |Field { key, kind, .. }: &Field| {
         let lines = text(key).unwrap_or_default().lines().map(str::trim);
         let lines = Vec::from_iter(lines.filter(|line| !line.is_empty()));
@@ -150,11 +151,13 @@ pub(crate) fn of(form: &Form) -> Terms {
                     let is_filled = members.iter().any(|one| cell(one).is_some());
                     is_filled.then(|| Map::from_iter(members.iter().filter_map(entry)))
                 };
+
                 let rows = MOST_ROWS.min(text(key)?.parse().ok()?);
                 (0..rows).filter_map(rule).collect()
             }
         })
     };
+
     let entry = |field: &Field| Some((field.key.to_owned(), value(field)?));
     fields().filter_map(entry).collect()
 }

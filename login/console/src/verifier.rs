@@ -1,4 +1,4 @@
-//! Passes a member's orders to the verifier, with that member's access token. The verifier decides each of them.
+//! Passes a member's requests to the verifier, with that member's access token. The verifier decides each of them.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,19 +20,20 @@ const LONGEST_REPLY: usize = 8 << 20;
 
 pub(crate) struct Verifier {
     pub(crate) socket: PathBuf,
-    /// What an older `console.toml` says of the help desk. Only a console with the verifier's own user is believed.
+    /// What an older `console.toml` says of the help desk. The verifier trusts it only if the console runs as the
+    /// verifier's own user.
     pub(crate) claimed: Option<HelpDesk>,
 }
 
-/// Why the verifier has not carried an order out.
+/// Why the verifier has not carried out a request.
 pub(crate) enum Declined {
     /// The token is of no use any more, so the person needs to log in again.
     SignedOut,
-    /// The order grants something, and the administrator's PIN is not fresh.
+    /// The request grants something, and the administrator's PIN is not fresh.
     NeedsPin,
-    /// The order promotes a user, and the administrator has not seen what came to that user through the help desk.
+    /// The request promotes a user, and the administrator has not seen what came to that user through the help desk.
     NeedsReview,
-    /// The person is no member, the order has a mistake, or the verifier has failed.
+    /// The person is no member, the request has a mistake, or the verifier has failed.
     Other(Error),
 }
 
@@ -57,6 +58,7 @@ impl Verifier {
             let socket = self.socket.display();
             Declined::Other(failed(format!("no verifier answers on {socket}: {why}")))
         };
+
         let sent = Sent {
             order,
             help_desk: self.claimed.clone(),
@@ -65,6 +67,7 @@ impl Verifier {
             .header(AUTHORIZATION, format!("Bearer {}", token.0))
             .body(serde_json::json!(sent).to_string().into())
             .map_err(|error| broken(&error))?;
+
         let stream = UnixStream::connect(&self.socket).await;
         let asking = exchange(
             stream.map_err(|error| broken(&error))?,
@@ -78,6 +81,7 @@ impl Verifier {
                  `[help_desk]` or its `users` lack the console's user"
             )))
         })?;
+
         let text = || String::from_utf8_lossy(reply.body()).into_owned();
         match reply.status().as_u16() {
             200 => serde_json::from_slice(reply.body()).map_err(|error| broken(&error)),

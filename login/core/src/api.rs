@@ -57,7 +57,7 @@ pub struct DeviceView {
     pub wrong_in_a_row: u32,
     /// A D-TA has not confirmed its revocation yet.
     pub owed: bool,
-    /// It is revoked here only, because its user's budget of revocations was spent.
+    /// The device is revoked here only, because its user's quota of revocations was spent.
     #[serde(default)]
     pub withheld: bool,
     /// The D-TAs whose lists block it.
@@ -69,7 +69,7 @@ pub struct DeviceView {
     /// Some device before it in that chain is revoked.
     #[serde(default)]
     pub after_revoked: bool,
-    /// It is under an earlier master key.
+    /// The device is under an earlier master key.
     #[serde(default)]
     pub old_key: bool,
     /// The device's master key is no longer accepted, so its owner needs an invitation.
@@ -83,7 +83,7 @@ pub struct DeviceView {
 /// One place where a user is signed in, as that user, the console and the operator see it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SessionView {
-    /// It names the newest of the sessions that this entry stands for, and opens nothing.
+    /// Identifies the newest of the sessions that this entry stands for. The id grants no access.
     pub id: String,
     pub kind: SessionKind,
     /// The client id. A browser's session at the login itself has none.
@@ -135,7 +135,7 @@ pub struct Enrol {
     pub code: Secret,
     pub device: DeviceName,
     pub label: String,
-    /// The X25519 key that the D-TAs seal their shares to.
+    /// The X25519 key to which the D-TAs encrypt their shares.
     pub recipient: Hex<32>,
     /// Whether the device can check version 2 of the D-TAs' proofs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -226,7 +226,7 @@ pub struct Finish {
     pub v: Hex<48>,
     /// The device key's signature over [`signed_text`]: `r || s`.
     pub signature: Hex<64>,
-    /// That the device knows `x`, made for `login`.
+    /// The proof that the device knows `x`, bound to `login`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proof: Option<Hex<64>>,
 }
@@ -268,11 +268,11 @@ pub struct Asked {
     pub name: Option<String>,
     pub hint: Option<String>,
     pub languages: Option<String>,
-    /// It wants its code by POST.
+    /// The application wants its code by POST.
     pub posts: bool,
-    /// It does not let in the user who is signed in.
+    /// The application does not let in the user who is signed in.
     pub refuses: bool,
-    /// A phone may approve it.
+    /// A phone may approve the request.
     pub phone: bool,
     /// What to sign, all but `sub`.
     pub signing: Option<serde_json::Value>,
@@ -319,7 +319,7 @@ pub struct Approval {
 pub struct Terminal {
     /// For the person to compare, since a link spares them the typing (RFC 8628, section 5.4).
     pub code: Secret,
-    /// It gets a refresh token.
+    /// The terminal gets a refresh token.
     pub stays: bool,
     /// For how long its refresh tokens work.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -329,7 +329,7 @@ pub struct Terminal {
     /// Its application has claim rules, which need no scope.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub roles: bool,
-    /// It can get tokens for each of these.
+    /// The APIs for which the terminal can get tokens.
     pub apis: Vec<Api>,
 }
 

@@ -103,6 +103,7 @@ impl App {
                 return Err(format!("application {:?}: {mistake}", app.id));
             }
         }
+
         Ok(())
     }
 
@@ -121,6 +122,7 @@ impl App {
         if self.client_credentials && self.may_call.is_empty() {
             return Some("`client_credentials` needs `may_call`, to name its APIs".to_owned());
         }
+
         if let Some(rule) = self
             .allowed_scopes
             .iter()
@@ -131,17 +133,20 @@ impl App {
                 rule.scope
             ));
         }
+
         let is_foreign = |resource: &&String| !self.may_call.contains(resource);
         if let Some(resource) = self.default_resource.iter().find(is_foreign) {
             return Some(format!(
                 "its `default_resource` {resource:?} must be in `may_call` too"
             ));
         }
+
         // RFC 8707, section 2. Such a URI has a colon, so it is no application's id, and no ID token's audience.
         let is_resource = |text: &str| {
             let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"#*".contains(&byte);
             is_name(text) && text.bytes().all(is_plain) && Url::parse(text).is_ok()
         };
+
         let of_rules = self.allowed_scopes.iter().map(|rule| &rule.resource);
         let mut resources = self.resource.iter().chain(&self.may_call).chain(of_rules);
         let bad = resources.find(|text| !is_resource(text))?;
@@ -155,6 +160,7 @@ impl App {
         if !(1..=64).contains(&self.id.len()) || !self.id.bytes().all(is_plain) {
             return Some("its id must be 1 to 64 characters from a-z A-Z 0-9 . _ -".to_owned());
         }
+
         if self.public == self.secret_sha256.is_some() {
             return Some("it needs either `secret_sha256` or `public = true`".to_owned());
         }
@@ -170,6 +176,7 @@ impl App {
         if self.password_form.is_some() && !self.radius {
             return Some("`password_form` needs `radius`, to check the passwords".to_owned());
         }
+
         if let Some(mistake) = self
             .mistake_about_apis()
             .or_else(|| self.mistake_in_claims())
@@ -177,11 +184,13 @@ impl App {
         {
             return Some(mistake);
         }
+
         if let Some(bad) = self.addresses().find(|text| !is_address(text)) {
             return Some(format!(
                 "{bad:?} must be a full https URL (http only on localhost) or have a native application's own scheme, without # or *"
             ));
         }
+
         let is_reachable =
             |text: &&String| is_address(text) && text.parse().is_ok_and(|url| is_safe(&url));
         if let Some(bad) = self
@@ -193,11 +202,13 @@ impl App {
                 "{bad:?} must be a full https URL (http only on localhost, or with `plain_backchannel` on a private network), without #"
             ));
         }
+
         if let Some(bad) = self.password_form.iter().find(|text| !is_reachable(text)) {
             return Some(format!(
                 "{bad:?} must be a full https URL (http only on localhost), without #"
             ));
         }
+
         if let Some(bad) = self
             .name
             .iter()
@@ -206,6 +217,7 @@ impl App {
         {
             return Some(format!("{bad:?} is not a valid name"));
         }
+
         let unknown = self
             .scopes
             .iter()
@@ -225,6 +237,7 @@ impl App {
         ) -> impl Iterator<Item = (&'static str, &'g String)> {
             groups.into_iter().map(move |group| (key, group))
         }
+
         let of_scopes = self.allowed_scopes.iter().flat_map(|rule| &rule.group);
         under("groups", &self.groups)
             .chain(under(
@@ -263,6 +276,7 @@ impl App {
         let Ok(url) = Url::parse(redirect) else {
             return true;
         };
+
         match (url.scheme(), url.host()) {
             ("https", _) => false,
             // A web application on a developer's machine has registered its port.
@@ -273,7 +287,7 @@ impl App {
         }
     }
 
-    /// Only `access` asks this.
+    /// Whether the application's groups let `user` in. Only `access` calls this.
     pub(crate) fn admits(&self, user: &User) -> bool {
         self.groups.is_empty() || self.groups.iter().any(|group| user.is_in(group))
     }
@@ -290,6 +304,7 @@ impl App {
     pub(crate) fn claims(&self, user: &User, scopes: &[String]) -> Value {
         let mut claims = self.own_claims(&user.groups);
         claims["sub"] = json!(user.id);
+
         for scope in scopes.iter().filter(|scope| self.may_see(scope)) {
             match (scope.as_str(), &user.email) {
                 ("profile", _) => {
@@ -308,7 +323,7 @@ impl App {
                     let visible = user.groups.iter().filter(|group| self.sees_group(group));
                     claims["groups"] = json!(Vec::from_iter(visible));
                 }
-                // No user can set an address: the operator or the site vouches for it.
+                // No user can set an address: the operator or the site attests to it.
                 ("email", Some(email)) => {
                     claims["email"] = json!(email);
                     claims["email_verified"] = json!(true);
@@ -316,6 +331,7 @@ impl App {
                 _ => {}
             }
         }
+
         claims
     }
 
@@ -332,10 +348,12 @@ impl App {
             |scope: &&str| asked.contains(scope) && self.may_see(scope) && client.may_see(scope);
         let mut scopes = Vec::from_iter(SCOPES.into_iter().filter(is_seen).map(str::to_owned));
         scopes.extend(client.granted_at(self, &user.groups, asked));
+
         let mut claims = self.claims(user, &scopes);
         if let Some(Value::Array(groups)) = claims.get_mut("groups") {
             groups.retain(|group| group.as_str().is_some_and(|group| client.sees_group(group)));
         }
+
         claims["client_id"] = json!(client.id);
         claims["scope"] = json!(scopes.join(" "));
         claims["auth_time"] = json!(grant.began);
@@ -351,6 +369,7 @@ impl App {
         let mut claims = self.own_claims(groups);
         claims["sub"] = json!(format!("{SERVICE}{}", service.id));
         claims["client_id"] = json!(service.id);
+
         if !groups.is_empty() && self.may_see("groups") {
             let visible = groups.iter().filter(|group| self.sees_group(group));
             claims["groups"] = json!(Vec::from_iter(visible));
@@ -358,6 +377,7 @@ impl App {
         if !asked.is_empty() {
             claims["scope"] = json!(service.granted_at(self, groups, asked).join(" "));
         }
+
         claims
     }
 

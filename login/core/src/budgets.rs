@@ -1,4 +1,5 @@
-//! How much one user, or a stranger, can use up of what belongs to all. `docs/reference/limits.md` has the same numbers.
+//! How much of the shared resources one user, or an unauthenticated caller, can use up. `docs/reference/limits.md` has
+//! the same numbers.
 
 use crate::ids::{DeviceId, UserId};
 use crate::settings::App;
@@ -7,7 +8,7 @@ use crate::{DAY, HOUR, MINUTE, Seconds};
 
 /// Active devices.
 pub(crate) const DEVICES: usize = 50;
-/// Beyond these four, the user's oldest ends.
+/// When a user exceeds one of the next four limits, their oldest entry ends.
 pub(crate) const SESSIONS: u32 = 100;
 pub(crate) const OPEN_CODES: u32 = 64;
 pub(crate) const TOKENS: u32 = 1_000;
@@ -33,14 +34,14 @@ pub(crate) fn tries(device: DeviceId) -> Budget {
     budget("wrong-pin", device, 10, MONTH)
 }
 
-/// Such a try may test another user's PIN. It counts against the user, because a device's count goes with the device,
-/// and a user can make new ones.
+/// An attempt without a proof of `x` may test another user's PIN. It counts against the user, because a device's count
+/// goes with the device, and a user can enrol new ones.
 pub(crate) fn unproven_tries(user: UserId) -> Budget {
     budget("unproven-pin", user, 10, MONTH)
 }
 
-/// Each one is an entry in every D-TA's log, and a row here for good. An invitation by an operator or the help desk
-/// does not count.
+/// Each enrolment is an entry in every D-TA's log, and a permanent row here. An invitation by an operator or the help
+/// desk does not count.
 pub(crate) fn enrolments(user: UserId) -> Budget {
     budget("enrolment", user, 100, MONTH)
 }
@@ -50,7 +51,7 @@ pub(crate) fn share_fetches(user: UserId) -> Budget {
     budget("share", user, 120, HOUR)
 }
 
-/// The same for permits that were not fetched ahead.
+/// Requests for permits that were not fetched ahead, also those that fail.
 pub(crate) fn permit_fetches(user: UserId) -> Budget {
     budget("permit", user, 120, HOUR)
 }
@@ -60,7 +61,7 @@ pub(crate) fn revocations(user: UserId) -> Budget {
     budget("revocation", user, 10, MONTH)
 }
 
-/// Mail that a visitor of the page asks for. No network can take more than a quarter of the site's.
+/// Emails that a visitor of the page asks for. No network can take more than a quarter of the instance's quota.
 pub(crate) fn asked_mails(user: UserId, network: &str, per_hour: u32) -> [Budget; 4] {
     [
         budget("mail-pause", user, 1, 10 * MINUTE),
@@ -70,8 +71,8 @@ pub(crate) fn asked_mails(user: UserId, network: &str, per_hour: u32) -> [Budget
     ]
 }
 
-/// Anybody can cause a complaint. One that repeats is recorded once in a while, and no kind, application or network
-/// crowds out another.
+/// Anybody can cause an integration error. One that repeats is recorded once in a while, and no kind, application or
+/// network crowds out another.
 pub(crate) fn complaints(kind: &str, detail: &str, network: &str) -> [Budget; 4] {
     let same = base::sha256(format!("{kind} {detail}").as_bytes());
     [
@@ -127,30 +128,31 @@ pub(crate) fn pushed_by(app: &App) -> Room<'_> {
     }
 }
 
-/// Only a record: while it is spent, this member of the help desk may have invitations open.
+/// A marker, not a limit: while it is spent, this member of the help desk may have invitations open.
 pub(crate) fn invitations_by(member: UserId) -> Budget {
     budget("inviter", member, 1, MONTH)
 }
 
-/// Only a record: while it is spent, the page can say that this invitation was used.
+/// A marker, not a limit: while it is spent, the page can say that this invitation was used.
 pub(crate) fn use_of(invitation: &str) -> Budget {
     budget("invitation", invitation, 1, MONTH)
 }
 
-/// For so long the site keeps the note of a request to a D-TA. The D-TA keeps an entry in its log for at least 33 days.
+/// How long the instance keeps the note of a request to a D-TA. The D-TA keeps an entry in its log for at least 33
+/// days.
 pub(crate) const NOTED_FOR: Seconds = 2 * MONTH;
 
-/// Only a record: while it is spent, a D-TA's entry of this request is accounted for.
+/// A marker, not a limit: while it is spent, a D-TA's entry of this request is accounted for.
 pub(crate) fn own_request(note: base::Hash) -> Budget {
     budget("request", note, 1, NOTED_FOR)
 }
 
-/// Only a record: while it is spent, this entry of a D-TA's log has had its event.
+/// A marker, not a limit: while it is spent, this entry of a D-TA's log has had its event.
 pub(crate) fn report_of(entry: base::Hash) -> Budget {
     budget("reported", entry, 1, NOTED_FOR)
 }
 
-/// Text messages that a site orders. Each costs money.
+/// Text messages that a site requests. Each costs money.
 pub(crate) fn text_messages(user: UserId) -> Budget {
     budget("sms", user, 10, DAY)
 }

@@ -19,7 +19,7 @@ impl Login<'_> {
         self.store.touch(name)
     }
 
-    /// At a verifier's start and at its end: it is at no work that the others have to leave to it.
+    /// Called when a verifier starts and when it stops, so that the others no longer leave any job to it.
     pub fn dismiss(&self, name: &str) -> Result<()> {
         self.store.dismiss(name)
     }
@@ -38,7 +38,8 @@ impl Login<'_> {
         Ok(self.crew()?.iter().any(|one| !one.details.checks_packed))
     }
 
-    /// Also those that have stopped lately. One that only restarts must not leave the site to a wrong one.
+    /// The verifiers, including those that have stopped lately. One that only restarts must not leave the instance to a
+    /// misconfigured one.
     pub fn recent_crew(&self) -> Result<Vec<Member>> {
         self.store.crew(self.now)
     }
@@ -49,7 +50,7 @@ impl Login<'_> {
         is_shared.then(|| self.store.durability()).transpose()
     }
 
-    /// Claims `work` for two minutes. `None` if somebody is at it.
+    /// Claims `work` for two minutes. Returns `None` if somebody else holds the lease.
     pub fn lease(&self, work: &'static str, verifier: &str) -> Result<Option<Lease>> {
         let lease = Lease::new(work, verifier);
         Ok(self.prolong(&lease)?.then_some(lease))

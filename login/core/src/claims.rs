@@ -44,6 +44,7 @@ impl ClaimRule {
                 "the claim {name:?} must begin with a letter, and have at most 128 characters from a-z A-Z 0-9 . _ - : /"
             ));
         }
+
         // Some parsers of JSON ignore the case of a name.
         let mut registered = REGISTERED.iter().flat_map(|line| line.split(' '));
         if registered.any(|one| one.eq_ignore_ascii_case(name)) {
@@ -51,6 +52,7 @@ impl ClaimRule {
                 "{name:?} is a registered claim, which no table can set; choose another name"
             ));
         }
+
         let parts = [("group", group), ("value", value)];
         let (part, bad) = parts.into_iter().find(|(_, text)| !is_name(text))?;
         Some(format!(
@@ -64,6 +66,7 @@ impl App {
         if self.claims.len() + self.list_claims.len() > MOST_RULES {
             return Some(format!("its claims have more than {MOST_RULES} rules"));
         }
+
         let is_a_list =
             |rule: &&ClaimRule| self.list_claims.iter().any(|one| one.name == rule.name);
         if let Some(ClaimRule { name, .. }) = self.claims.iter().find(is_a_list) {
@@ -71,6 +74,7 @@ impl App {
                 "{name:?} cannot be in both `claims` and `list_claims`"
             ));
         }
+
         let mut rules = self.claims.iter().chain(&self.list_claims);
         rules.find_map(ClaimRule::mistake)
     }
@@ -86,6 +90,7 @@ impl App {
         for rule in self.claims.iter().rev().filter(fits) {
             own[&rule.name] = json!(rule.value);
         }
+
         for rule in self.list_claims.iter().filter(fits) {
             match (&mut own[&rule.name], json!(rule.value)) {
                 (Value::Array(values), value) if values.contains(&value) => {}
@@ -93,6 +98,7 @@ impl App {
                 (absent, value) => *absent = json!([value]),
             }
         }
+
         own
     }
 }

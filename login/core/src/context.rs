@@ -1,4 +1,4 @@
-//! What every decision has at hand: the store, the settings, the time, and who is asking.
+//! The context of every decision: the store, the settings, the time, and the caller's address.
 
 use std::fs::File;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use crate::settings::{App, Settings};
 use crate::store::{Budget, Database, Note, Store, Today};
 use crate::{DAY, Key, Refusal, Result, Seconds, budgets};
 
-/// A login may wait for one or two of these at each of its commits.
+/// A login may wait for one or two batches at each of its commits.
 const TURN: Duration = Duration::from_millis(4);
 const MOST_IN_A_TURN: usize = 200;
 
@@ -30,7 +30,7 @@ pub struct Login<'a> {
 
 impl<'a> Login<'a> {
     /// # Errors
-    /// If the database is away, or something else has replaced it or changed its schema.
+    /// If the database is unreachable, or something else has replaced it or changed its schema.
     pub fn new(database: &'a Database, settings: &'a Settings, address: &'a str) -> Result<Self> {
         let store = database.store(settings)?;
         Ok(Self {
@@ -56,7 +56,7 @@ impl<'a> Login<'a> {
         self.store.ahead_of_commit(work)
     }
 
-    /// Long work as many short transactions, between which logins get their turn.
+    /// Runs long work as many short transactions, between which logins can go on.
     pub(crate) fn in_turns<I>(
         &self,
         access: Access,
@@ -77,6 +77,7 @@ impl<'a> Login<'a> {
                 Ok(())
             })?;
         }
+
         Ok(())
     }
 
@@ -121,7 +122,7 @@ impl<'a> Login<'a> {
         self.store.backup(self.settings)
     }
 
-    /// If not, the codes and cookies of this verifier and those of the site are of no use to each other.
+    /// Whether this verifier has the instance's signing key. If not, neither accepts the other's codes and cookies.
     pub fn has_the_sites_key(&self) -> Result<bool> {
         self.store.has_signing_key(self.settings)
     }
@@ -139,7 +140,7 @@ impl<'a> Login<'a> {
         }
     }
 
-    /// The last `most` events, for all users or for this one, oldest first.
+    /// The last `limit` events, for all users or for this one, oldest first.
     pub fn events(&self, user: Option<UserId>, most: u32) -> Result<Vec<Event>> {
         self.events_by(user, &EventFilter::default(), most)
     }
@@ -184,7 +185,7 @@ impl<'a> Login<'a> {
         apps.filter(move |app| flow.is_on_at(app, self))
     }
 
-    /// The caller's network, for the budgets of people without an account: an IPv4 address, or a /64 of IPv6.
+    /// The caller's network, for the quotas of people without an account: an IPv4 address, or a /64 of IPv6.
     pub(crate) fn network(&self) -> String {
         match self
             .address
@@ -206,11 +207,12 @@ impl<'a> Login<'a> {
         Ok(true)
     }
 
-    /// Spends one of each budget, or nothing if one of them is used up.
+    /// Spends one unit of each quota, or nothing if one of them is used up.
     pub(crate) fn afford(&self, budgets: &[Budget]) -> Result<bool> {
         if !self.can_afford(budgets)? {
             return Ok(false);
         }
+
         budgets
             .iter()
             .try_for_each(|budget| self.store.spend(budget, self.now, None))?;
@@ -263,9 +265,10 @@ impl<'a> Login<'a> {
         self.store.record(&notes, self.now, self.address)
     }
 
-    /// Records an event that a user can cause at will. A flood of them must not fill the disk, lock the user out, or hide
-    /// another event. So each kind has a room of its own, and beyond it events are summed up instead of dropped. The first
-    /// event of a device at an application always gets a row. Refreshes come all day, so they are summed up from the start.
+    /// Records an event that a user can cause at will. A flood of them must not fill the disk, lock the user out, or
+    /// hide another event. So each kind has a quota of its own, and beyond it events are summed up instead of dropped.
+    /// The first event of a device at an application always gets a row. Refreshes come all day, so they are summed up
+    /// from the start.
     pub(crate) fn note_routine(
         &self,
         what: What,
@@ -290,6 +293,7 @@ impl<'a> Login<'a> {
             Some(today) => today.rows,
             None => self.store.count_events(&note, midnight)?,
         };
+
         let is_refresh = what == What::TokenRefreshed;
         let singles = if is_refresh { 0 } else { budgets::EVENTS };
         if rows < singles {
@@ -302,6 +306,7 @@ impl<'a> Login<'a> {
             Some(today) if is_usual => today.sum,
             _ => self.store.last_alike(&note, address, midnight)?,
         };
+
         let Some(sum) = sum else {
             return self.record(&note);
         };

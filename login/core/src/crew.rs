@@ -1,4 +1,4 @@
-//! The verifiers that share a database: what each says of itself, and which of them is the odd one.
+//! The verifiers that share a database: what each reports about itself, and which of them has different settings.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ pub struct Details {
     pub tables: String,
     /// Since when it has run with these settings.
     pub since: Seconds,
-    /// Why it serves nobody.
+    /// Why the verifier is not serving.
     pub reason: Option<String>,
     /// Whether it notes its requests to the D-TAs.
     pub keeps_notes: bool,
@@ -37,10 +37,10 @@ pub struct Member {
     /// A hash of its settings and keys.
     pub settings: String,
     pub seen_at: Seconds,
-    /// Why it serves nobody.
+    /// Why the verifier is not serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The settings in which it differs from the others. Empty unless it is an odd one.
+    /// The settings in which this verifier differs from the others. Empty unless it is an outlier.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differs_in: Vec<String>,
     #[serde(skip)]
@@ -73,7 +73,7 @@ pub fn digest(value: &impl Serialize) -> String {
 }
 
 /// Fills in `differs_in`. The norm is the settings with which most verifiers serve, then those that most have, and then
-/// the oldest. So of two verifiers the odd one is the one that has changed.
+/// the oldest. So of two verifiers, the outlier is the one that has changed.
 pub(crate) fn name_the_odd(crew: &mut [Member]) {
     let weight = |one: &&Member| {
         let alike = || crew.iter().filter(|other| other.settings == one.settings);
@@ -83,6 +83,7 @@ pub(crate) fn name_the_odd(crew: &mut [Member]) {
     let Some(norm) = crew.iter().max_by_key(weight).cloned() else {
         return;
     };
+
     for one in crew.iter_mut().filter(|one| one.settings != norm.settings) {
         let (own, usual) = (&one.details.settings, &norm.details.settings);
         let keys = BTreeSet::from_iter(own.keys().chain(usual.keys())).into_iter();

@@ -1,8 +1,8 @@
-//! What the site knows of its D-TAs' audit logs: its notes of its own requests, how far it has compared each log with
-//! them, and what it has found. All verifiers share this.
+//! What the login service knows of its D-TAs' audit logs: its notes of its own requests, how far it has compared each
+//! log with them, and what it has found. All verifiers share this.
 //!
-//! A request under the login's signing key without a note was made with a copy of that key. The site only reports it. If
-//! it ended logins, a D-TA could switch the site off by inventing an entry.
+//! A request under the login's signing key without a note was made with a copy of that key. The service only reports
+//! it. If it stopped logins, a D-TA could switch the service off by inventing an entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ const MOST_NEWS: usize = 20;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Comparison {
-    /// Since when the site has noted every request, for each signing key that it has had.
+    /// Since when the instance has noted every request, for each signing key that it has had.
     noted_since: BTreeMap<String, Seconds>,
     /// The last era of PostgreSQL, and when it was first seen. The commits just before an era may be lost.
     era: Option<(String, Seconds)>,
@@ -58,7 +58,8 @@ pub struct Findings {
     pub acknowledged: u64,
     /// The first of those that are not acknowledged.
     pub unknown: Vec<Unknown>,
-    /// When it last met a request or an archived stretch that it could not judge, since the last acknowledgement.
+    /// When the comparison last met a request or an archived range that it could not verify, since the last
+    /// acknowledgement.
     pub cannot_tell_at: Option<Seconds>,
     /// How many requests it has met under signing keys that are not the login's.
     pub under_other_keys: u64,
@@ -154,7 +155,7 @@ impl Login<'_> {
             .spend(&budgets::own_request(note), self.now, None)
     }
 
-    /// At a verifier's start and reload: from now on, the site notes every request under these signing keys.
+    /// Called at a verifier's start and reload: from now on, the instance notes every request under these signing keys.
     pub fn begin_noting(&self, keyids: &[String]) -> Result<()> {
         self.compare(|comparison| {
             for keyid in keyids {
@@ -167,7 +168,7 @@ impl Login<'_> {
         })
     }
 
-    /// For a signing key that is not in use yet, and whose every request since its making has been noted.
+    /// Registers a signing key that is not in use yet, and whose every request since its creation has been noted.
     pub fn has_noted_since(&self, keyid: &str, made: Seconds) -> Result<()> {
         self.compare(|comparison| {
             comparison
@@ -230,13 +231,16 @@ impl Login<'_> {
             let note = [budgets::own_request(request.note)];
             unnoted.extend((!self.store.is_any_spent(&note, self.now)?).then_some(request));
         }
+
         self.compare(|comparison| {
             if comparison.cursors.get(name) != before.as_ref() {
                 return Ok(None);
             }
+
             comparison.cursors.insert(name.to_owned(), after);
             let (unnoted_until, found) =
                 (self.unnoted_until(comparison)?, comparison.findings.found);
+
             let first = comparison
                 .noted_since
                 .values()
@@ -245,6 +249,7 @@ impl Login<'_> {
                 .unwrap_or(self.now);
             let mut news =
                 Vec::from_iter(stretch.news.iter().filter(|(at, ..)| *at > first).cloned());
+
             for request in unnoted {
                 let findings = &mut comparison.findings;
                 let may_be_own = request.signed_after < unnoted_until;
@@ -263,6 +268,7 @@ impl Login<'_> {
                     Some(_) => self.report_unknown(findings, stretch.dta, request, may_be_own)?,
                 }
             }
+
             if stretch.is_gap && before.is_some() {
                 comparison.findings.cannot_tell_at = Some(self.now);
             }
@@ -271,6 +277,7 @@ impl Login<'_> {
                     self.tell_of(What::DtaChanged, stretch.dta, text)?;
                 }
             }
+
             Ok(Some(comparison.findings.found - found))
         })
     }
@@ -291,6 +298,7 @@ impl Login<'_> {
                     "these requests are acknowledged already".to_owned(),
                 ));
             }
+
             let detail = counted(last - findings.acknowledged, "request");
             findings.acknowledged = last;
             findings.unknown.retain(|one| one.number > last);
@@ -381,6 +389,7 @@ impl Login<'_> {
             Some((known, _)) if *known == era => {}
             known => comparison.era = Some((era, known.as_ref().map_or(0, |_| self.now))),
         }
+
         let reasons = [
             self.now - budgets::NOTED_FOR + DAY,
             self.store.restored_at()?.unwrap_or(0),
@@ -405,6 +414,7 @@ impl Login<'_> {
             let mut comparison = self.comparison()?;
             let before = json!(comparison);
             let outcome = change(&mut comparison)?;
+
             if json!(comparison) != before {
                 self.store.put_site_value(COMPARED, &comparison)?;
             }

@@ -8,7 +8,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub enum Error {
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// With its description.
+    /// An OAuth error, with its description.
     #[error("{code}: {1}", code = .0.code())]
     OAuth(OAuth, &'static str),
     /// A mistake in an operator's or a site's request.
@@ -16,7 +16,7 @@ pub enum Error {
     Mistake(String),
     #[error("{name}: {0}", name = name_of(.0))]
     Database(sql::Error),
-    /// A row, a value or a part of the schema.
+    /// Something else has changed a row, a value or a part of the schema.
     #[error("the database was changed by something else: {0} is not as the verifier left it")]
     Forged(String),
     /// The database cannot be opened, and an operator knows what to do about it.

@@ -29,7 +29,7 @@ pub(crate) enum What {
     UserEnabled,
     UserRemoved,
 
-    /// The user of these is the administrator. An operator's have none.
+    /// For the three application events, the user is the administrator. An operator's events have no user.
     AppAdded,
     AppChanged,
     AppRemoved,

@@ -44,7 +44,7 @@ pub(crate) enum Kind {
     Logout,
     /// An access token for an API (RFC 9068).
     Access,
-    /// That a device of MIRACL's client has signed a hash.
+    /// Certifies that a device of MIRACL's client has signed a hash.
     Certificate,
 }
 
@@ -53,11 +53,11 @@ pub struct IdTokenKey {
     algorithm: Algorithm,
     private: Arc<Signer>,
     public: Jwk,
-    /// Derived from the private key, to guard the key of `login.db`'s MACs.
+    /// A key derived from the private key, which protects the key of `login.db`'s MACs.
     guard: Key,
 }
 
-/// Parsed once. For RSA, parsing takes as long as signing.
+/// A private key that is parsed only once. For RSA, parsing takes as long as signing.
 enum Signer {
     Rsa(KeyPair),
     Ecdsa(EcdsaKeyPair),
@@ -70,9 +70,11 @@ impl IdTokenKey {
             Ok(key) => (Algorithm::Rs256, key),
             Err(_) => (Algorithm::Es256, EncodingKey::from_ec_pem(pem).ok()?),
         };
+
         let mut public = Jwk::from_encoding_key(&private, algorithm.into()).ok()?;
         public.common.key_id = Some(public.thumbprint(ThumbprintHash::SHA256).ok()?);
         public.common.public_key_use = Some(PublicKeyUse::Signature);
+
         Some(Self {
             algorithm,
             guard: Key::derive(private.as_bytes()),
@@ -99,6 +101,7 @@ impl IdTokenKey {
                 .and_then(|key| Ok(BASE64_STANDARD.encode(key.to_pkcs8v1()?))),
         };
         let body = Zeroizing::new(body.expect("the system has random numbers"));
+
         let mut lines = vec!["-----BEGIN PRIVATE KEY-----"];
         lines.extend(
             (0..body.len())
@@ -120,6 +123,7 @@ impl IdTokenKey {
         };
         header.typ = Some(typ.to_owned());
         header.kid.clone_from(&self.public.common.key_id);
+
         let parts = [
             serde_json::to_vec(&header).ok()?,
             serde_json::to_vec(claims).ok()?,
@@ -127,6 +131,7 @@ impl IdTokenKey {
         let signed = parts
             .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part))
             .join(".");
+
         let (message, random) = (signed.as_bytes(), &SystemRandom::new());
         let signature = match &*self.private {
             Signer::Rsa(key) => {
@@ -137,6 +142,7 @@ impl IdTokenKey {
             }
             Signer::Ecdsa(key) => key.sign(random, message).ok()?.as_ref().to_vec(),
         };
+
         Some(format!(
             "{signed}.{}",
             BASE64_URL_SAFE_NO_PAD.encode(signature)
@@ -200,7 +206,7 @@ impl IdTokenKeys {
         (typ == ACCESS).then(|| self.read(token))?
     }
 
-    /// The claims of a token that names a key which is none of these. Nothing vouches for them.
+    /// The claims of a token that names a key which is none of these. They are not verified.
     pub(crate) fn read_under_another_key<T: DeserializeOwned>(&self, token: &str) -> Option<T> {
         let named = jsonwebtoken::decode_header(token).ok()?.kid?;
         let is_named = |key: &IdTokenKey| key.public.common.key_id.as_ref() == Some(&named);

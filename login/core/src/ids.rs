@@ -1,4 +1,4 @@
-//! The names of things in `login.db`. Each is a type of its own, so that none passes for another.
+//! The identifiers in `login.db`. Each is a type of its own, so that none passes for another.
 
 use std::fmt;
 use std::str::FromStr;
@@ -71,7 +71,7 @@ impl From<DeviceId> for Identity {
 }
 
 impl SessionId {
-    /// How the id of a session begins that no browser has. The store tells the two kinds apart by it.
+    /// The prefix of the id of a session that belongs to no browser. The store tells the two kinds apart by it.
     pub(crate) const OF_ITS_OWN: &str = "00000000";
 
     pub(crate) fn of_a_browser() -> Self {
@@ -129,7 +129,7 @@ pub enum Maker {
 /// How a member of the help desk may have got hold of an invitation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Channel {
-    /// The member ordered the invitation.
+    /// The member requested the invitation.
     Console,
     /// Somebody else had it mailed to an address that the member gave.
     Address,
@@ -156,7 +156,7 @@ impl Maker {
         }
     }
 
-    /// As events and lists name the maker.
+    /// The inviter's name in events and lists.
     pub fn for_people(&self) -> String {
         match self {
             Self::Member { name, channel, .. } => match channel {
@@ -167,7 +167,7 @@ impl Maker {
         }
     }
 
-    /// Whether an operator or somebody at the console ordered the invitation.
+    /// Whether an operator or somebody at the console requested the invitation.
     pub(crate) fn is_staff(&self) -> bool {
         match self {
             Self::Member { channel, .. } => *channel != Channel::AskedMail,
@@ -183,6 +183,7 @@ impl Maker {
                 .parse()
                 .ok()
                 .filter(|id: &UserId| id.to_string() == text)?;
+
             let (app, channel) = [Channel::Address, Channel::AskedMail, Channel::Console]
                 .into_iter()
                 .find_map(|channel| Some((app.strip_suffix(channel.suffix())?, channel)))?;

@@ -1,7 +1,7 @@
 //! The decisions of the login service, and its database.
 //!
-//! There is no HTTP here. A [`Login`] decides one request, and the [`Database`] keeps what it decided. Many decide at once,
-//! on one machine or on several.
+//! There is no HTTP here. A [`Login`] decides one request, and the [`Database`] stores what it decided. Many decide at
+//! once, on one machine or on several. Of the workspace's crates, this one may use only `base`, `mpin` and `sql`.
 //!
 //! Each folder calls only those below it:
 //!
@@ -14,8 +14,9 @@
 //! | [`access`] | who may get what, and when it ends. Nothing is granted anywhere else |
 //! | `store` | how it is all kept |
 //!
-//! Beside them, [`outbox`] and [`words`] decide which mail goes out next and what it says, [`registry`] which applications
-//! there are, [`crew`] which verifier is the odd one, `chores` which one does what for all, and `budgets` how much one user or stranger can use up.
+//! Beside them, [`outbox`] and `translations` decide which email goes out next and what it says. `app_registry` has the
+//! applications, `cluster_members` finds a verifier whose settings differ, `jobs` lets one verifier do a job for all,
+//! and `quotas` limits what one user or unauthenticated caller can use up.
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,4 +1,4 @@
-//! The two kinds of mail, and the addresses that messages go to and come from.
+//! The two kinds of email, and the addresses that messages go to and come from.
 
 use base::time::Timestamp;
 use mail_builder::MessageBuilder;
@@ -74,6 +74,7 @@ impl Mail {
             "8bit"
         };
         let body = MimePart::new("text/plain", self.body.0.as_str()).transfer_encoding(encoding);
+
         let mut message = MessageBuilder::new()
             .from(Address::new_address(
                 from.name.as_deref(),
@@ -85,6 +86,7 @@ impl Mail {
             .message_id(format!("{}@{domain}", random::<16>()))
             .header("Auto-Submitted", Raw::new("auto-generated"));
         message.body = Some(body);
+
         let text = Secret(message.write_to_string().expect("all of it is text"));
         Secret(text.0.replace("\r\n", "\n") + "\n")
     }
@@ -102,6 +104,7 @@ impl Mail {
                 &values,
             )
         };
+
         Some(Self {
             to: for_mail(user.email.as_ref()?)?,
             subject: text("subject"),
@@ -130,6 +133,7 @@ impl TryFrom<String> for Sender {
             _ => None,
         }
         .unwrap_or(("", text));
+
         let name = Some(name.trim().trim_matches('"')).filter(|name| !name.is_empty());
         match for_mail(address.trim()).filter(|_| name.is_none_or(is_name)) {
             Some(address) => Ok(Self {

@@ -22,7 +22,7 @@ const REGIONS: [&str; 3] = ["gbeng", "gbsct", "gbwls"];
 
 // --- What is visible
 
-/// Without the characters that draw nothing, move a terminal's cursor or turn the direction of the text.
+/// Removes the characters that draw nothing, move a terminal's cursor or turn the direction of the text.
 pub fn visible(text: &str) -> String {
     let kept = text.char_indices().filter(|&(at, c)| !hides(text, at, c));
     kept.map(|(_, c)| c).collect()
@@ -56,6 +56,7 @@ fn hides(text: &str, at: usize, c: char) -> bool {
     if !draws_nothing(c) {
         return false;
     }
+
     let (before, after) = (&text[..at], &text[at + c.len_utf8()..]);
     let (last, next) = (before.chars().next_back(), after.chars().next());
     let is_of_use = if CodePointSetData::new::<JoinControl>().contains(c) {
@@ -90,6 +91,7 @@ fn joins(before: &str, next: Option<char>) -> bool {
         c.is_alphabetic() && kind != JoiningType::NonJoining && kind != JoiningType::Transparent
     };
     let is_drawn = |c: char| !c.is_ascii() && !c.is_whitespace() && !draws_nothing(c);
+
     let mut back = before.chars().rev();
     let (last, earlier) = (back.next(), back.next());
     // An emoji may have a selector or a skin tone, and a letter a vowel sign.
@@ -98,6 +100,7 @@ fn joins(before: &str, next: Option<char>) -> bool {
         Some(last) if is_drawn(last) => is_base(last) || earlier.is_some_and(is_base),
         _ => false,
     };
+
     last.is_some_and(is_virama)
         || next.is_some_and(|next| {
             (is_picture(next) && follows(&is_picture))
@@ -114,6 +117,7 @@ fn has_variants(base: char, selector: char, next: Option<char>) -> bool {
         return CodePointSetData::new::<Emoji>().contains(base)
             && (!base.is_ascii() || next == Some(KEYCAP));
     }
+
     let script = CodePointMapData::<Script>::new().get(base);
     !draws_nothing(base)
         && (CodePointSetData::new::<Ideographic>().contains(base)
@@ -126,6 +130,7 @@ fn is_in_a_flag(text: &str, at: usize) -> bool {
         let tags = region.bytes().chain([0x7f]).filter_map(tag);
         String::from_iter([BLACK_FLAG].into_iter().chain(tags))
     };
+
     // The flag and each of its six tags have four bytes.
     let starts = (1..=6).filter_map(|tags| text.get(at.checked_sub(4 * tags)?..));
     starts
@@ -186,6 +191,7 @@ pub(crate) fn could_pass_for(text: &str) -> impl Fn(&str) -> bool {
     // A page shows several blanks as one.
     let plain = |text: &str| Vec::from_iter(mailbox(text).split_whitespace()).join(" ");
     let (own, own_looks, is_ascii) = (plain(text), looks(text), text.is_ascii());
+
     move |other| {
         let looks_alike = || looks(other).iter().any(|look| own_looks.contains(look));
         !own.is_empty()
@@ -208,6 +214,7 @@ pub fn for_mail(text: &str) -> Option<String> {
                 .all(|c| (c.is_alphanumeric() && !draws_nothing(c)) || ".-_+'=&#".contains(c))
             && !part.split('.').any(str::is_empty)
     };
+
     let (local, host) = text
         .split_once('@')
         .filter(|(local, host)| text.len() <= LONGEST_TEXT && is_part(local) && is_part(host))?;

@@ -1,5 +1,5 @@
-//! Mail that is still to be sent. A letter is written in the transaction of the change that it tells of, and leaves the
-//! outbox only when the mail command has taken it. So a mail may arrive twice, but a restart loses none.
+//! Email that is still to be sent. Each is queued in the transaction of the change that it reports, and leaves the
+//! outbox only when the mail command has accepted it. So an email may arrive twice, but a restart loses none.
 
 use sql::Access;
 
@@ -10,20 +10,20 @@ use crate::records::{Letter, Use, User};
 use crate::secrets::Label;
 use crate::{DAY, Error, HOUR, Login, MINUTE, Result, Seconds, Secret, random};
 
-/// An invitation ends sooner, with its code.
+/// How long the outbox retries an email. An invitation ends sooner, with its code.
 const GIVE_UP_AFTER: Seconds = 7 * DAY;
 
-/// Which letters a mailer takes.
+/// Which emails a mailer takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Duty {
-    /// So that no invitation, which strangers can ask for, ever holds one up.
+    /// Only announcements of new devices, so that invitations, which anybody can ask for, never delay one.
     Announcements,
     /// Announcements first.
     All,
 }
 
 impl Login<'_> {
-    /// The next mail to send. It comes again after a pause, unless [`Self::mailed`] hears of it.
+    /// The next email to send. It is returned again after a delay, unless [`Self::mailed`] is called for it.
     pub fn next_mail(&self, duty: Duty) -> Result<Option<(LetterId, Mail)>> {
         if self.due_letter(duty)?.is_none() {
             return Ok(None);
@@ -52,13 +52,13 @@ impl Login<'_> {
         })
     }
 
-    /// These letters were sent, or their invitations were handed to the operator.
+    /// Removes emails that were sent, or whose invitations were handed to the operator.
     pub fn mailed(&self, letters: &[LetterId]) -> Result<()> {
         self.in_turns(Access::Shared, letters, |id| self.store.drop_letter(*id))
     }
 
-    /// Makes the letters due that nobody is sending any more. When the only verifier starts, that is all of them.
-    /// An import holds its letters for long, so the caller must have the lease for imports.
+    /// Makes the emails due that nobody is sending any more. When the only verifier starts, that is all of them. An
+    /// import holds its emails for long, so the caller must have the lease for imports.
     pub(crate) fn reopen_outbox(&self, is_start: bool) -> Result<()> {
         loop {
             let held = self.held_letters(is_start)?;
@@ -81,7 +81,7 @@ impl Login<'_> {
         }
     }
 
-    /// A letter to `user` that is due now and not saved yet. `None` if no mail can reach them.
+    /// An email to `user` that is due now and not saved yet. `None` if no email can reach them.
     pub(crate) fn letter(&self, user: &User, device: Option<DeviceId>) -> Option<Letter> {
         (self.settings.sends_mail && user.email.is_some()).then(|| Letter {
             id: LetterId(random()),
@@ -94,7 +94,7 @@ impl Login<'_> {
         })
     }
 
-    /// The code that this letter carries. It needs the signing key, so a copy of the database does not give it.
+    /// The code that this email carries. Deriving it needs the signing key, so a copy of the database does not give it.
     pub(crate) fn code_of(&self, letter: &Letter) -> Secret {
         Secret::derived(
             &self.settings.key,
@@ -114,10 +114,12 @@ impl Login<'_> {
     fn write_out(&self, letter: &Letter) -> Result<Option<Mail>> {
         let (mut user, site) = (self.store.user(letter.user)?, self.settings);
         user.language = user.language.or_else(|| letter.language.clone());
+
         if let Some(device) = letter.device {
             let (device, page) = (self.store.device(device)?, self.page());
             return Ok(device.and_then(|device| Mail::new_device(&user, &device, &page, site)));
         }
+
         let code = self.code_of(letter);
         match self.open_code(&code, Use::Enrol) {
             Err(Error::Refused(_)) => Ok(None),

@@ -1,4 +1,4 @@
-//! What the store keeps. The rows have a MAC over all their fields, except [`Event`].
+//! The records in the store. Each row has a MAC over all its fields, except for [`Event`].
 
 use std::collections::BTreeMap;
 
@@ -137,26 +137,26 @@ pub(crate) struct Device {
     /// Orders the user's devices, since several can enrol in one second.
     pub(crate) number: i64,
     pub(crate) label: String,
-    /// After a change of keys, the device gets a clear refusal and spends no tries.
+    /// The device's master key. After a change of keys, the device gets a clear refusal and spends no attempts.
     pub(crate) master: MasterId,
     pub(crate) added_by: Maker,
-    /// When its invitation was made. A portal that was broken into after that may have seen the invitation.
+    /// When the device's invitation was created. A portal that was compromised after that may have seen the invitation.
     pub(crate) invited_at: Seconds,
     pub(crate) enrolled_at: Seconds,
     /// `None` until its first login has used up its invitation.
     pub(crate) last_login: Option<Seconds>,
     pub(crate) wrong_in_a_row: u32,
-    /// What happened to it here. [`Self::standing`] also heeds the D-TAs.
+    /// The state that this service has given the device. [`Self::standing`] also takes the D-TAs' lists into account.
     pub(crate) state: State,
     /// A D-TA has not confirmed its revocation yet.
     pub(crate) owed: bool,
-    /// Its revocation was over the user's budget, so the D-TAs were not told.
+    /// The device's revocation was over the user's quota, so the D-TAs were not told.
     pub(crate) withheld: bool,
     /// The D-TAs whose lists of revocations name it.
     pub(crate) listed_by: Vec<String>,
-    /// It has sent a proof of `x`, so it must always send one.
+    /// The device has sent a proof of `x`, so it must always send one.
     pub(crate) proves: bool,
-    /// Set if it is `added_by` itself, under a new master key.
+    /// Set if this device is the one in `added_by`, under a new master key.
     pub(crate) moved: Option<bool>,
 }
 
@@ -168,7 +168,7 @@ impl Device {
         }
     }
 
-    /// What it was before its move.
+    /// The device's identity before its move.
     pub(crate) fn predecessor(&self) -> Option<DeviceId> {
         self.moved.and(self.added_by.device())
     }
@@ -194,11 +194,11 @@ pub(crate) enum Use {
 /// An invitation or another single-use code.
 #[derive(Clone, Debug)]
 pub(crate) struct SingleUse {
-    /// Keyed, so a copy of the database gives no code.
+    /// A keyed hash of the code, so a copy of the database gives no code.
     pub(crate) hash: String,
     pub(crate) user: UserId,
     pub(crate) purpose: Use,
-    /// Maker and time are those of the enrolment's first code, whatever step it has reached.
+    /// The inviter and the time are those of the enrolment's first code, whatever step it has reached.
     pub(crate) made_by: Maker,
     pub(crate) made_at: Seconds,
     pub(crate) expires: Seconds,
@@ -207,14 +207,14 @@ pub(crate) struct SingleUse {
     /// The last device that began to enrol by it.
     pub(crate) device: Option<DeviceId>,
     pub(crate) attempts: u32,
-    /// What gave the maker its right, so that the invitation ends with that: a name for an application's secret, or the
+    /// What gave the inviter its right, so that the invitation ends with that: a tag of an application's secret, or the
     /// group of a member of the help desk.
     pub(crate) made_with: Option<String>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
-    /// Of the cookie, keyed.
+    /// A keyed hash of the cookie.
     pub(crate) hash: String,
     pub(crate) sid: SessionId,
     pub(crate) user: UserId,
@@ -229,7 +229,7 @@ pub(crate) struct Session {
 /// row repeats its session's fields, because a token outlasts a session that has merely run out.
 #[derive(Clone, Debug)]
 pub(crate) struct Grant {
-    /// Of the code, keyed. It stays, so that a second use of the code can end the token.
+    /// A keyed hash of the code. It stays, so that a second use of the code can end the token.
     pub(crate) hash: String,
     pub(crate) token_hash: Option<String>,
     pub(crate) sid: SessionId,
@@ -238,7 +238,7 @@ pub(crate) struct Grant {
     pub(crate) began: Seconds,
     pub(crate) authorization: Authorization,
     pub(crate) expires: Seconds,
-    /// Of the one refresh token that is good now, keyed.
+    /// A keyed hash of the one refresh token that is valid now.
     pub(crate) refresh_hash: Option<String>,
     /// With a refresh token: when the access token expires.
     pub(crate) token_until: Option<Seconds>,
@@ -313,7 +313,7 @@ impl Authorization {
             .is_none_or(|offer| offer.refresh_life.is_some())
     }
 
-    /// For how long its refresh tokens work, if the site allows `longest` now.
+    /// How long the grant's refresh tokens work, if the settings allow `longest` now.
     pub(crate) fn refresh_life(&self, longest: Seconds) -> Seconds {
         let offered = self.offer.as_ref().and_then(|offer| offer.refresh_life);
         offered.map_or(longest, |offered| offered.min(longest))
@@ -352,15 +352,15 @@ pub(crate) enum Detail {
 /// A request that waits for a person.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting {
-    /// Of its code or address, under the key of the era.
+    /// A hash of the request's code or address, under the key of the era.
     pub(crate) hash: String,
-    /// Whose room it takes.
+    /// Whose quota the request counts against.
     pub(crate) owner: String,
     pub(crate) content: String,
     pub(crate) expires: Seconds,
 }
 
-/// A mail that is still to be sent. Its text is made when it leaves, so the outbox holds no code.
+/// An email that is still to be sent. Its text is composed when it leaves, so the outbox holds no code.
 #[derive(Clone, Debug)]
 pub(crate) struct Letter {
     pub(crate) id: LetterId,
@@ -436,7 +436,7 @@ impl GivenAddress {
 /// Forgetting the name ends all those addresses at once, and for good.
 pub(crate) type Tenures = BTreeMap<String, Hex<16>>;
 
-/// Something that holds for the whole site, as JSON.
+/// A named value that holds for the whole instance, as JSON.
 pub(crate) struct SiteValue {
     pub(crate) name: String,
     pub(crate) content: String,
@@ -453,7 +453,7 @@ pub(crate) struct Batch {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Step {
     Add(Person),
-    /// It may bring a new name.
+    /// The update may include a new name.
     Update(UserId, Person),
     Disable(UserId),
     Enable(UserId),

@@ -1,4 +1,4 @@
-//! The site's applications: one set for all verifiers, which the database keeps, and what changes it.
+//! The registered applications: one set for all verifiers, which the database stores, and what changes it.
 //!
 //! Each machine also has `[[app]]` tables in its `verifier.toml`, and they may be stale. So a file never says what the
 //! set is. Only a *change* of the file does, key by key:
@@ -31,7 +31,7 @@ use crate::{Error, Login, Result};
 
 const REGISTRY: &str = "applications";
 const SECRET: &str = "secret_sha256";
-/// For one application, and for one of its keys.
+/// How many replaced values are remembered for one application, and for one of its keys.
 const MOST_OVERRULED: usize = 32;
 
 /// The keys of an application that differ from their defaults. So a new key disturbs no earlier release until it is set.
@@ -63,7 +63,7 @@ struct Registry {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct KnownApps {
     registry: Registry,
-    /// This machine's tables, as far as the site has taken their changes. `None` on a new disk.
+    /// This machine's tables, as far as the registry has taken their changes. `None` on a new disk.
     taken: Option<Vec<Table>>,
     /// The digest of tables that other verifiers have disputed. They do not become right by starting first.
     disputed: Option<String>,
@@ -97,7 +97,7 @@ pub enum AppChange<'a> {
     Disputed,
     /// All running verifiers have this machine's tables. `takes` what has changed in them while it was stopped.
     Agreed { takes: bool, is_alone: bool },
-    /// The tables that this verifier has last read, unseen. The `dta app apply` of 0.4.0 orders this.
+    /// Applies the tables that this verifier has last read, without review. The `dta app apply` of 0.4.0 requests this.
     Apply,
     /// `seen` is from the [`Comparison`] that the operator has agreed to.
     ApplyAsSeen { tables: &'a [App], seen: Hash },
@@ -127,6 +127,7 @@ impl Login<'_> {
             let next = known.after(&stored, change)?;
             Ok::<_, Error>((stored, next))
         };
+
         let (next, differences) = match decide()? {
             (stored, next) if next.registry == stored => (next, Vec::new()),
             _ => self.atomically(|| {
@@ -137,23 +138,25 @@ impl Login<'_> {
                 Ok((next, differences))
             })?,
         };
+
         *known = next;
         Ok(differences)
     }
 
-    /// Nobody else changes the applications in this transaction.
+    /// Locks the applications, so that nobody else changes them during this transaction.
     pub(crate) fn lock_apps(&self) -> Result<()> {
         self.store.lock("the applications")
     }
 
-    /// For the next start.
+    /// Saves `known` for the next start.
     pub fn remember_apps(&self, known: &KnownApps) -> Result<()> {
         self.store.remember_apps(self.settings, known)
     }
 }
 
 impl KnownApps {
-    /// Those in force. One with a key that only a later release knows is left out, since that key may restrict it.
+    /// The applications in force. One with a key that only a later release knows is left out, since that key may
+    /// restrict it.
     pub fn apps(&self) -> Vec<App> {
         self.registry.apps.iter().filter_map(app_of).collect()
     }
@@ -172,7 +175,7 @@ impl KnownApps {
         digest(&self.read)
     }
 
-    /// The applications whose tables have changed here, and whose change the site has not taken.
+    /// The applications whose tables have changed here, and whose change the registry has not taken.
     pub fn waiting(&self) -> Vec<String> {
         let (mut tried, base) = (self.registry.clone(), self.base());
         tried.take(&base, &self.read, self.is_new_here());
@@ -207,10 +210,12 @@ impl KnownApps {
         if before.revision == 0 {
             next.registry.apps.clone_from(&self.read);
         }
+
         next.make(change)?;
         if next.registry.apps != before.apps {
             App::check_all(&next.apps()).map_err(Error::Mistake)?;
         }
+
         // Two sets can have one revision after the database has lost a commit.
         let is_fork = stored.revision == before.revision && *stored != before;
         if next.registry != before || is_fork || before.revision == 0 {
@@ -219,6 +224,7 @@ impl KnownApps {
         if next.taken.as_ref() != Some(&next.read) && next.waiting().is_empty() {
             next.taken = Some(next.read.clone());
         }
+
         Ok(next)
     }
 
@@ -247,6 +253,7 @@ impl KnownApps {
                     let base = self.base();
                     self.take_since(&base, self.is_new_here() || !is_alone);
                 }
+
                 if !is_alone {
                     // Every file has caught up with the other commands.
                     let behind = self.differing();
@@ -265,10 +272,11 @@ impl KnownApps {
                 self.make(AppChange::Apply)?;
             }
         }
+
         Ok(())
     }
 
-    /// Gives the site what has changed in the tables since `before`. What the site does not take goes on waiting.
+    /// Gives the registry what has changed in the tables since `before`. What the registry does not take stays pending.
     fn take_since(&mut self, before: &[Table], may_be_copy: bool) {
         let ids = self.registry.take(before, &self.read, may_be_copy);
         if let Some(taken) = &mut self.taken {
@@ -283,6 +291,7 @@ impl Registry {
     fn obey(&mut self, command: &AppCommand) -> Result<()> {
         let AppCommand { id, old, new, .. } = command;
         let [old, new] = [old, new].map(|app| app.as_ref().map(table_of));
+
         let mistake = match (&old, &new, find(&self.apps, id)) {
             (_, Some(new), _) if id_of(new) != id => Some("its id cannot change"),
             (None, Some(new), Some(other)) if other != new => Some("this id is already in use"),
@@ -292,8 +301,10 @@ impl Registry {
         if let Some(mistake) = mistake {
             return Err(Error::Mistake(format!("application {id:?}: {mistake}")));
         }
+
         self.merge(id, old.as_ref(), new.as_ref());
         self.note_secrets(id, secret_of(old.as_ref()), secret_of(new.as_ref()));
+
         if old != new {
             remember(self.overruled.entry(id.clone()).or_default(), digest(&old));
         }
@@ -309,6 +320,7 @@ impl Registry {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -320,6 +332,7 @@ impl Registry {
             let last = earlier.pop().map(|last| (id.to_owned(), last));
             return self.dropped_secrets.extend(last);
         };
+
         for replaced in earlier.into_iter().filter(|earlier| *earlier != new) {
             let known = self.replaced_secrets.entry(id.to_owned()).or_default();
             remember(known, replaced);
@@ -334,6 +347,7 @@ impl Registry {
             let Some(overruled) = self.overruled_values.get(id) else {
                 continue;
             };
+
             // An application that a command has removed stays so, whatever its table says.
             let mut earlier = find(&before, id).unwrap_or(table).clone();
             for (key, values) in overruled {
@@ -344,6 +358,7 @@ impl Registry {
             }
             put(&mut before, id, Some(earlier));
         }
+
         before
     }
 
@@ -353,12 +368,14 @@ impl Registry {
         if old == new {
             return Vec::new();
         }
+
         let undoes_a_command = |id: &String| may_be_copy && self.has_overruled(id, find(new, id));
         let mut ids = changed(old, new);
         ids.retain(|id| !undoes_a_command(id) && !self.revives_a_secret(id, old, new));
         for id in &ids {
             self.merge(id, find(old, id), find(new, id));
         }
+
         // The first application that takes passwords is the usual one, so the order counts too.
         let rank = |table: &Table| new.iter().position(|one| id_of(one) == id_of(table));
         self.apps
@@ -389,6 +406,7 @@ impl Registry {
         let (Some(old), Some(new)) = (old, new) else {
             return put(&mut self.apps, id, new.cloned());
         };
+
         if let Some(table) = self.apps.iter_mut().find(|table| id_of(table) == id) {
             table.retain(|key, _| new.contains_key(key) || !old.contains_key(key));
             let differs = |(key, value): &(String, Value)| old.get(key) != Some(value);

@@ -8,7 +8,7 @@ use crate::access::OFFLINE;
 use crate::names::{is_among, is_name};
 use crate::settings::{App, SCOPES};
 
-/// Of an API's scopes, of a caller's rules, and of a service's groups.
+/// The limit on an API's scopes, on a caller's rules, and on a service's groups.
 const MOST: usize = 200;
 
 /// The application may have `scope` at the API `resource`: for the members of `group`, or else for everybody.
@@ -34,6 +34,7 @@ impl App {
         if !self.api_scopes.is_empty() && self.resource.is_none() {
             return Some("`api_scopes` needs `resource`, to name the API".to_owned());
         }
+
         let allowed = self.allowed_scopes.iter().map(|rule| &rule.scope);
         self.api_scopes.iter().chain(allowed).find_map(|scope| {
             // RFC 6749, section 3.3. It allows a comma, but whoever types one means two scopes.
@@ -77,6 +78,7 @@ impl App {
             apps.iter()
                 .find(|api| api.resource.as_ref() == Some(resource))
         };
+
         let unknown = self.may_call.iter().filter(|one| api_of(one).is_none());
         let mut doubts = Vec::from_iter(unknown.map(|resource| {
             let gist = |text: &str| text.trim_end_matches('/').to_lowercase();
@@ -86,6 +88,7 @@ impl App {
             let doubt = format!("no API has the resource {resource:?} so far{advice}");
             ("may_call", doubt)
         }));
+
         for ScopeRule {
             resource, scope, ..
         } in &self.allowed_scopes
@@ -101,6 +104,7 @@ impl App {
             };
             doubts.push(("allowed_scopes", doubt));
         }
+
         doubts
     }
 }

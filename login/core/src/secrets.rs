@@ -75,6 +75,7 @@ impl Secret {
             'I' | 'L' => '1',
             other => other,
         };
+
         Self(
             self.0
                 .chars()
@@ -187,6 +188,7 @@ impl Key {
         let mut tagger = self.tagger();
         tagger.part(label.text().as_bytes());
         parts.iter().for_each(|part| tagger.part(part.as_bytes()));
+
         Zeroizing::new(
             tagger
                 .0
@@ -237,8 +239,8 @@ impl Key {
     /// Packs `value` as text that its bearer can read but not change, so an unauthenticated request takes no memory
     /// here.
     ///
-    /// A thief of the signing key can pack anything. So a packed value alone must never let anybody in: its reader also
-    /// needs a row, or the device's key.
+    /// An attacker with the signing key can pack anything. So a packed value alone must never let anybody in: its
+    /// reader also needs a row, or the device's key.
     pub(crate) fn pack(
         &self,
         label: Label<'_>,
@@ -278,7 +280,7 @@ impl Key {
     }
 }
 
-/// A tag in the making. Each part goes in with its length, so no two lists of parts have the same tag.
+/// Computes a tag from parts. Each part goes in with its length, so no two lists of parts have the same tag.
 pub(crate) struct Tagger(hmac::Context);
 
 impl Tagger {
@@ -292,7 +294,6 @@ impl Tagger {
     }
 }
 
-/// In constant time.
 pub(crate) fn same(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }

@@ -23,20 +23,20 @@ use crate::words::Words;
 
 pub const SCOPES: [&str; 4] = ["openid", "profile", "email", "groups"];
 
-/// A copy shares the keys with its original.
+/// The settings of the login service. A clone shares the keys with its original.
 #[derive(Clone)]
 pub struct Settings {
     pub issuer: Origin,
     /// Where people see the PIN page.
     pub page: Origin,
-    /// From the customer's signing key. Codes and cookies are stored as hashes under it.
+    /// A key derived from the customer's signing key. Codes and cookies are stored as hashes under it.
     pub key: Key,
     pub id_tokens: IdTokenKeys,
     pub master: Master,
     pub previous: Option<Previous>,
     /// The master key for MIRACL's client, if that client is enabled.
     pub stock: Option<Master>,
-    /// Those in force, which [`crate::registry`] decides.
+    /// The applications in force, which [`crate::registry`] decides.
     pub apps: Vec<App>,
     pub help_desk: Option<HelpDesk>,
     pub pin_digits: u32,
@@ -70,6 +70,7 @@ impl Settings {
             let named = app.named_groups();
             named.map(|(key, group)| (Some(&*app.id), key, group))
         });
+
         let of_the_desk = self.help_desk.iter().flat_map(|desk| {
             let admins = desk.admin_group.iter().map(|group| ("admin_group", group));
             let protected = desk
@@ -82,6 +83,7 @@ impl Settings {
                 .chain(protected);
             all.map(|(key, group)| (None, key, group))
         });
+
         of_apps
             .chain(of_the_desk)
             .map(|(app, key, group)| NamedGroup {
@@ -130,6 +132,7 @@ impl Settings {
                 one.id
             }
         };
+
         let served = self.masters().filter(|one| served_by(one) == master.id);
         served.map(|one| one.id).collect()
     }
@@ -184,7 +187,7 @@ impl HelpDesk {
             .find(|group| self.protects(group) && !user.is_in(group))
     }
 
-    /// The group that puts this user out of the help desk's reach. A slip in its case must not lift that.
+    /// The group that puts this user out of the help desk's reach. A mistake in its case must not lift that.
     pub fn shield_of(&self, user: &User) -> Option<&String> {
         let own = Vec::from_iter(user.groups.iter().map(|group| folded(group)));
         self.shields().find(|group| own.contains(&folded(group)))
@@ -197,9 +200,10 @@ pub struct Previous {
     pub master: Master,
     /// The end of its last day.
     pub until: Seconds,
-    /// It may have leaked, and with it the PINs of stolen tokens.
+    /// Whether devices need a new PIN, because the key may have leaked, and with it the PINs of stolen tokens.
     pub new_pin: bool,
-    /// From the signing key of a detached customer. It only opens what is not sealed under the new keys yet.
+    /// A key derived from the signing key of a detached customer. It only decrypts what is not encrypted under the new
+    /// keys yet.
     pub old_key: Option<Key>,
 }
 
@@ -227,6 +231,7 @@ impl Master {
         let (dtas, commitments): (_, Vec<_>) = pins.into_iter().unzip();
         let whole = of_group.or_else(|| Commitment::combine(&commitments).ok())?;
         share.verify(&whole).ok()?;
+
         Some(Self {
             id: MasterId(Hex(*whole.to_compressed().first_chunk()?)),
             dtas,

@@ -15,7 +15,7 @@ pub const LANGUAGES: [(&str, &str); 2] = [
 const PLURALS: [&str; 5] = ["zero", "one", "two", "few", "many"];
 /// A line of a mail has at most 998 bytes, with what is filled in.
 const LONGEST_LINE: usize = 600;
-/// The page gets them all before each login.
+/// The page fetches all of the operator's texts before each login.
 const MOST_BYTES: usize = 256 << 10;
 
 type Texts = BTreeMap<String, String>;
@@ -30,7 +30,9 @@ static BUILT_IN: LazyLock<BTreeMap<&str, Texts>> = LazyLock::new(|| {
     LANGUAGES.map(read).into()
 });
 
-/// `[words.LANGUAGE]` of `verifier.toml`.
+/// The operator's translations: `[words.LANGUAGE]` of `verifier.toml`.
+///
+/// The `Debug` output, with this type's name, goes into the digest by which verifiers compare their settings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(try_from = "BTreeMap<String, Value>")]
 pub struct Words(BTreeMap<String, Texts>);
@@ -53,18 +55,20 @@ impl Words {
         self.languages().contains(&language)
     }
 
-    /// Fills the blanks in one pass, so braces in a value are not expanded.
+    /// Fills the placeholders in one pass, so braces in a value are not expanded.
     pub(crate) fn say(&self, language: Option<&str>, key: &str, values: &[(&str, &str)]) -> String {
         let languages = language.into_iter().chain([LANGUAGES[0].0]);
         let mut texts = languages
             .flat_map(|language| [self.0.get(language), BUILT_IN.get(language)])
             .flatten();
+
         let value = |name| {
             values
                 .iter()
                 .find(|(known, _)| *known == name)
                 .map_or("", |(_, value)| *value)
         };
+
         let parts = texts
             .find_map(|texts| texts.get(key))
             .map_or("", String::as_str)
@@ -83,6 +87,7 @@ impl TryFrom<BTreeMap<String, Value>> for Words {
         if serde_json::json!(tables).to_string().len() > MOST_BYTES {
             return Err(format!("`words` can have at most {} KiB", MOST_BYTES >> 10));
         }
+
         let read = |(language, table): (String, Value)| {
             if !is_language(&language) {
                 return Err(format!(
@@ -93,6 +98,7 @@ impl TryFrom<BTreeMap<String, Value>> for Words {
             flatten("", table, &mut texts).map_err(|why| format!("[words.{language}]: {why}"))?;
             Ok((language, texts))
         };
+
         tables
             .into_iter()
             .map(read)
@@ -129,6 +135,7 @@ fn check(key: &str, text: &str) -> Result<(), String> {
     let model = BUILT_IN[LANGUAGES[0].0].get(stem).ok_or_else(|| {
         format!("there is no text {key:?}; /words/en.json at the portal has the keys")
     })?;
+
     let (known, used) = (blanks(model), blanks(text));
     if !used.is_subset(&known) || text.matches('{').count() != text.matches('}').count() {
         return Err(format!("{key:?} can have only the blanks of {model:?}"));
@@ -136,6 +143,7 @@ fn check(key: &str, text: &str) -> Result<(), String> {
     if known.contains("url") && !used.contains("url") {
         return Err(format!("{key:?} needs its {{url}}"));
     }
+
     let is_line = |line: &str| line.len() <= LONGEST_LINE && !line.contains(char::is_control);
     match (key.ends_with(".body") && text.lines().all(is_line)) || is_line(text) {
         true => Ok(()),

@@ -1,7 +1,7 @@
 //! A device's computations. The PIN page runs them as WebAssembly, and `dta device` runs them natively.
 //!
-//! The client share never leaves this crate: sealed shares and a PIN go in, and the token comes out. The caller
-//! supplies all randomness.
+//! The client share never leaves this crate: encrypted shares and a PIN go in, and the token comes out. The caller
+//! supplies all randomness. Of the workspace's crates, this one may use only `base` and `mpin`.
 #![forbid(unsafe_code)]
 
 use base::Hex;
@@ -20,7 +20,7 @@ type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// The suite that all these devices use. With this suite, a stored permit cannot be used to test PINs.
 pub const SUITE: Suite = Suite::Ro;
 
-/// One D-TA's reply, sealed to the device, and the values to verify it against.
+/// One D-TA's reply, encrypted to the device, and the values to verify it against.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SealedShare {
     pub dta: String,
@@ -75,7 +75,7 @@ pub struct Permit {
     pub permit: Hex<48>,
 }
 
-/// Opens and verifies each share, combines them, and subtracts the PIN.
+/// Decrypts and verifies each share, combines them, and subtracts the PIN.
 pub fn token(
     key: &PrivateKey,
     shares: &Shares,
@@ -89,6 +89,7 @@ pub fn token(
             .inspect(|_| verified.push(sealed.dta.clone()))
             .map_err(|error| format!("the share of D-TA {}: {error}", sealed.dta))
     };
+
     let share = match shares {
         Shares::All(all) => {
             ClientShare::combine(&all.iter().map(check).collect::<Result<Vec<_>, _>>()?)?
@@ -111,6 +112,7 @@ pub fn token(
                     Err(reason) => wrong.push(reason),
                 }
             }
+
             if good.len() < usize::from(*threshold) {
                 let count = format!(
                     "good shares of {threshold} parties are needed, but {} came",
@@ -123,9 +125,11 @@ pub fn token(
             {
                 return Err("the members' commitments do not give the group's".into());
             }
+
             ClientShare::interpolate(&good)?
         }
     };
+
     Ok(Enrolled {
         token: Token::extract(share, &point, pin)?,
         verified,
@@ -146,6 +150,7 @@ pub fn device(
         token,
         pin,
     };
+
     let Some(Permit { day, permit }) = permit else {
         return Ok(Device::without_permit(&factors)?);
     };
@@ -165,6 +170,7 @@ fn open(key: &PrivateKey, sealed: &SealedShare, point: &IdentityPoint) -> Outcom
         .ok_or("it is not sealed to this device")?;
     let reply: Reply<'_> =
         serde_json::from_slice(&body).map_err(|_| "it is not a share with a proof")?;
+
     let share = ClientShare::from_compressed(&*secret::<48>(reply.share)?)?;
     let commitment = Commitment::from_compressed(&sealed.commitment.0)?;
     ShareProof::from_bytes(&hex::decode(reply.proof)?)?.verify(
@@ -236,6 +242,7 @@ pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
                 &Pin::from_digits(pin)?,
                 permit,
             )?;
+
             let pass = device.begin_with(Ephemeral::from_random(&*secret(x)?)?);
             let proof = login.map(|login| pass.proof(login.as_bytes()).to_bytes());
             let point = match y {
@@ -249,6 +256,7 @@ pub fn answer(request: &[u8]) -> Outcome<Zeroizing<Vec<u8>>> {
                 .collect()
         }
     };
+
     Ok(Zeroizing::new(bytes))
 }
 

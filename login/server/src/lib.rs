@@ -3,6 +3,9 @@
 //!
 //! The portal stores no secret but its TLS key, yet it has to be trusted: it serves the page, and the keys by which
 //! applications check ID tokens.
+//!
+//! This crate speaks HTTP, calls the D-TAs through `client`, and leaves the decisions to `login`. It is only a customer
+//! of the D-TAs, and may not use the crates that hold their state or reach their HSMs.
 #![forbid(unsafe_code)]
 
 pub mod link;

@@ -13,7 +13,7 @@ use server_support::link::Health;
 pub(crate) const SITE_PATH: &str = "/site";
 /// How long a portal waits for [`Site`].
 pub(crate) const SITE_WITHIN: Duration = Duration::from_secs(2);
-/// No verifier serves it, so each that runs refuses it at once, without its database.
+/// No verifier serves this path, so each that runs refuses it at once, without its database.
 pub(crate) const PING_PATH: &str = "/ping";
 /// Takes the `Host` of a request that a portal has refused. No portal forwards it.
 pub(crate) const WRONG_HOST_PATH: &str = "/wrong-host";

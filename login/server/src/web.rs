@@ -25,7 +25,7 @@ const REPLY_WITHIN: Duration = Duration::from_secs(45);
 const LONGEST_REPLY: usize = 8 << 20;
 const MOST_REDIRECTS: usize = 10;
 
-/// Has this process call out through the proxy of the site that has this configuration file.
+/// Makes this process call out through the proxy of the instance that has this configuration file.
 pub fn use_proxy_beside(config: &Path) {
     client::outbound::follow(&config.with_file_name(""));
 }
@@ -104,6 +104,7 @@ impl Agent {
                 "{origin} is neither https nor on this machine"
             )));
         }
+
         let cookies = self.cookies.entry(origin.clone()).or_default();
         if !cookies.is_empty() {
             request = request.header(
@@ -122,6 +123,7 @@ impl Agent {
             .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
             .body(body.into())
             .map_err(failed)?;
+
         let asking = async {
             Ok::<_, Box<dyn std::error::Error + Send + Sync>>(match url.scheme() {
                 "https" => {
@@ -142,6 +144,7 @@ impl Agent {
                 }
             })
         };
+
         let reply = tokio::time::timeout(REPLY_WITHIN, asking)
             .await
             .unwrap_or_else(|late| Err(late.into()));
@@ -152,6 +155,7 @@ impl Agent {
             ))
             .remedy_is("check the address; for a private CA, pass --ca-file")
         })?;
+
         for (name, value) in reply
             .headers()
             .get_all(SET_COOKIE)

@@ -32,9 +32,11 @@ pub fn made_once(name: &str, directories: &[&Path], make: impl FnOnce()) {
     let Some(templates) = std::env::var_os("DTA_TEST_TEMPLATES") else {
         return make();
     };
+
     let template = Path::new(&templates).join(name);
     let lock = File::create(template.with_extension("lock")).unwrap();
     lock.lock().unwrap();
+
     let copy = |from: &Path, to: &Path| {
         output_of(Command::new("cp").arg("-aT").args([from, to])).unwrap();
     };
@@ -45,6 +47,7 @@ pub fn made_once(name: &str, directories: &[&Path], make: impl FnOnce()) {
         }
         return;
     }
+
     make();
     let new = tempfile::tempdir_in(templates).unwrap().keep();
     for (at, directory) in directories.iter().enumerate() {
@@ -111,13 +114,14 @@ impl Cluster {
         cluster
     }
 
-    /// Makes a cluster without starting it. Over TCP, the cluster asks for TLS and a password.
+    /// Creates a cluster without starting it. Over TCP, the cluster asks for TLS and a password.
     pub fn made(port: u16) -> Self {
         let cluster = Self::empty(port);
         made_once("postgres", &[&cluster.path("data")], || {
             let flags = "-D data -U postgres -E UTF8 --no-locale --no-sync -A trust";
             cluster.tool("initdb", flags);
         });
+
         cluster.put(
             "data/pg_hba.conf",
             "local all all trust\nlocal replication all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n",
@@ -126,7 +130,7 @@ impl Cluster {
         cluster
     }
 
-    /// Makes a standby, which follows this cluster once it is started. The primary knows it by the name `standby`.
+    /// Creates a standby, which follows this cluster once it is started. The primary knows it by the name "standby".
     pub fn standby(&self, port: u16) -> Self {
         let standby = Self::empty(port);
         let (host, port) = (self.directory.path().display(), self.port);
@@ -159,6 +163,7 @@ impl Cluster {
     /// Starts the server. If the server is running, this first stops it as a crash would.
     pub fn start(&mut self, environment: &[(String, String)]) {
         self.stop();
+
         let mut command = self.command("/bin/sh");
         command
             .args(["-c", SUPERVISOR, "sh"])
@@ -168,12 +173,14 @@ impl Cluster {
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         self.supervisor = Some(command.spawn().unwrap());
+
         let began = Instant::now();
         while self.try_sql("postgres", "SELECT").is_err() {
             let log = fs::read_to_string(self.path("log")).unwrap_or_default();
             assert!(began.elapsed() < Duration::from_secs(60), "{log}");
             std::thread::sleep(Duration::from_millis(20));
         }
+
         // A standby has the role already, and so has a cluster that ran before.
         let _ = self.try_sql("postgres", "CREATE ROLE dta LOGIN");
     }
@@ -245,6 +252,7 @@ impl Cluster {
         let parent = parent.unwrap_or_else(|| "/tmp".into());
         let directory = tempfile::TempDir::with_prefix_in("dta-postgres-", parent).unwrap();
         own(directory.path(), 0o755);
+
         Self {
             directory,
             port,
@@ -272,7 +280,7 @@ impl Drop for Cluster {
     }
 }
 
-/// PgBouncer in transaction mode, before one database of a cluster.
+/// PgBouncer in transaction mode, in front of one database of a cluster.
 pub struct Pooler {
     directory: tempfile::TempDir,
     supervisor: Child,
@@ -291,12 +299,14 @@ impl Pooler {
         let program = std::env::var("DTA_TEST_PGBOUNCER").unwrap_or(debians.to_owned());
         let version = output_of(Command::new(&program).arg("--version")).unwrap();
         let minor: u32 = version.split('.').nth(1).unwrap().parse().unwrap();
+
         let directory = tempfile::TempDir::with_prefix_in("dta-pooler-", "/tmp").unwrap();
         own(directory.path(), 0o755);
         let (here, there) = (
             directory.path().display(),
             cluster.directory.path().display(),
         );
+
         let mut settings = format!(
             "[databases]\npooled = host={there} port={} dbname={database} user=dta\n[pgbouncer]\nunix_socket_dir = {here}\n\
              listen_port = 5432\nauth_type = any\npool_mode = transaction\nserver_round_robin = 1\ndefault_pool_size = {connections}\n",
@@ -305,6 +315,7 @@ impl Pooler {
         settings.extend((minor >= 21).then_some("max_prepared_statements = 200\n"));
         settings.extend(unprivileged_user().map(|_| "user = nobody\n"));
         fs::write(directory.path().join("settings"), settings).unwrap();
+
         let script = r#""$0" settings >log 2>&1 </dev/null & read -r _; kill -KILL $!"#;
         let mut command = Command::new("/bin/sh");
         command
@@ -314,11 +325,13 @@ impl Pooler {
             command.stdin(Stdio::piped()).spawn().unwrap(),
             Instant::now(),
         );
+
         while UnixStream::connect(directory.path().join(".s.PGSQL.5432")).is_err() {
             let log = fs::read_to_string(directory.path().join("log")).unwrap_or_default();
             assert!(began.elapsed() < Duration::from_secs(60), "{log}");
             std::thread::sleep(Duration::from_millis(20));
         }
+
         Self {
             directory,
             supervisor,

@@ -1,4 +1,5 @@
-//! One text of SQL, and one kind of transaction, for SQLite and PostgreSQL.
+//! Runs the same SQL, and the same kind of transaction, on SQLite and PostgreSQL. The login service stores its data
+//! through this crate. Of the workspace's crates, it may use only `base`.
 //!
 //! Callers write statements as for SQLite, with `?1` for a parameter. Values are integers, text and bytes. Every call
 //! is synchronous. On a Tokio runtime, a call that has to wait first hands its thread's other tasks to another thread.
@@ -244,6 +245,7 @@ impl Session<'_> {
     pub fn require(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(&values)?;
+
         match &self.link {
             Link::Sqlite(session) => {
                 let is_met = session.count(sql, &values)? > 0;
@@ -259,6 +261,7 @@ impl Session<'_> {
     pub fn require_row(&self, sql: &str, values: Vec<Value>, what: &'static str) -> Result<()> {
         debug_assert!(self.access.get().is_some(), "{sql}");
         refuse_nul(&values)?;
+
         match &self.link {
             Link::Sqlite(_) => {
                 let mut is_met = false;

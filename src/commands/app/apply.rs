@@ -17,6 +17,7 @@ pub(super) fn run(common: &Common, dry_run: bool) -> Result {
         apply_tables(common, seen)?;
         common.doubts_about_settings(None).warn();
     }
+
     let ids = Vec::from_iter(differences.iter().map(|one| &*one.id));
     let result = json!({ "changed": ids, "differences": differences, "dry_run": dry_run });
     output::print(&result, |_| match (&ids[..], dry_run) {

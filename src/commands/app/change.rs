@@ -1,4 +1,5 @@
-//! Carries a change of an application to the site, and into the `[[app]]` tables of this machine's `verifier.toml`.
+//! Applies a change of an application to the login service, and writes it into the `[[app]]` tables of this machine's
+//! `verifier.toml`.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -23,14 +24,14 @@ use crate::commands::login::verifier_client::{Common, ask};
 
 const KEEP_IT: &str = "to keep what is in force, correct the [[app]] tables of verifier.toml; `dta app list --json` prints the values";
 
-/// How a command reaches the site.
+/// How a command reaches the login service's applications.
 enum Way {
     Verifier,
     /// The verifier is stopped, and the command opens the database itself.
     Database(Box<Loaded>),
     /// The verifier is of an earlier release, which takes applications only from its file.
     Reload,
-    /// The verifier is stopped, and reads the file when it starts. With the reason why the database was of no use.
+    /// The verifier is stopped, and reads the file when it starts. The error says why the database could not be used.
     File(Option<base::Error>),
 }
 
@@ -55,7 +56,8 @@ pub(super) fn in_force(common: &Common) -> Result<Apps> {
     Ok(site)
 }
 
-/// `decide` gets the application as it is in force, and returns what it shall be. Two commands on one machine take turns.
+/// Changes one application. `decide` gets the application as it is in force, and returns what it shall be. A lock
+/// serialises the commands on one machine.
 pub(super) fn change(
     common: &Common,
     id: &str,
@@ -64,11 +66,14 @@ pub(super) fn change(
     let named = common.path()?;
     let cannot = |error| failed(format!("cannot change {}: {error}", named.display()));
     let path = named.canonicalize().map_err(cannot)?;
+
     let turn = take_turn_to_reload(common)?;
     let (mut config, doubts) = (common.config()?, common.doubts_about_settings(None));
-    // What somebody has changed in the file by hand comes first. If that has a mistake, this change may be its mend.
+
+    // Manual edits of the file take effect first. If they have a mistake, this change may be the fix.
     let reload = |config: &Config| ask::<()>(config, &Order::Reload);
     let is_reload_owed = is_running(&config) && reload(&config).is_err();
+
     let (way, site) = reach(common, &config)?;
     let old = site.apps.iter().find(|app| app.id == id).cloned();
     let new = decide(old.clone())?;
@@ -77,6 +82,7 @@ pub(super) fn change(
     if let Some(clash) = [&site.apps, &config.app].into_iter().find_map(clash) {
         return Err(refused(format!("application {id:?}: {clash}")));
     }
+
     let text = edited(
         &base::text::read(&path).map_err(cannot)?,
         &config.app,
@@ -89,6 +95,7 @@ pub(super) fn change(
         config.app.push(new.clone());
         config.id_tokens()?;
     }
+
     // access(2) would not do: it reports a missing permission first, and a pod's user lacks that too.
     let is_read_only = statvfs(&path).is_ok_and(|at| at.f_flag.contains(StatVfsMountFlags::RDONLY));
     let in_file = matches!(way, Way::Reload | Way::File(_)) || !is_read_only;
@@ -99,6 +106,7 @@ pub(super) fn change(
             named.display()
         ),
     }
+
     let is_new = old.is_none();
     let command = AppCommand {
         id: id.to_owned(),
@@ -106,6 +114,7 @@ pub(super) fn change(
         new: new.clone(),
         in_file,
     };
+
     let sent = match way {
         Way::Verifier => ask(&config, &Order::ChangeApp(Box::new(command))),
         Way::Database(loaded) => in_database(&loaded, AppChange::Command(&command)),
@@ -130,12 +139,14 @@ pub(super) fn change(
             Ok(Apps::default())
         }
     };
+
     let mut outcome = sent.map(warn_of_earlier_releases);
     if is_reload_owed {
         drop(turn);
         let turn = outcome.and_then(|()| take_turn_to_reload(common));
         outcome = turn.and_then(|_turn| reload(&config));
     }
+
     // The change may concern other applications too, such as the callers of an API that is gone.
     let own = common.doubts_about_settings(Some(id));
     common
@@ -147,6 +158,7 @@ pub(super) fn change(
     if (config.help_desk.iter()).any(|desk| desk.settings().application == id) && !is_new {
         common.check_administrators();
     }
+
     Ok(Changed {
         issuer: config.issuer,
         new,
@@ -187,6 +199,7 @@ pub(super) fn apply_tables(common: &Common, seen: Hash) -> Result {
             }
         },
     };
+
     warn_of_earlier_releases(after);
     Ok(())
 }
@@ -195,11 +208,13 @@ pub(super) fn apply_tables(common: &Common, seen: Hash) -> Result {
 /// All of it goes to standard error, so that standard output has only the command's result.
 pub(super) fn agree_to(differences: &[Difference], question: &str) -> Result {
     differences.iter().for_each(|one| eprintln!("{one}"));
+
     let undoing = differences.iter().filter(|one| one.undoes);
     let ids = Vec::from_iter(undoing.map(|one| &*one.id));
     if ids.is_empty() {
         return Ok(());
     }
+
     eprintln!(
         "warning: this undoes what the console, a command or another machine has changed in {}",
         ids.join(", ")
@@ -210,8 +225,8 @@ pub(super) fn agree_to(differences: &[Difference], question: &str) -> Result {
     }
 }
 
-/// [`take_turn`] for a command that reloads the verifier. That puts edits of the file in force which the operator has not
-/// named, so they are shown first. Nobody waits for the turn while a question is open.
+/// [`take_turn`] for a command that reloads the verifier. A reload also applies edits of the file that the operator has
+/// not named, so those are shown first. The lock is released while a question is open.
 fn take_turn_to_reload(common: &Common) -> Result<File> {
     let mut agreed = None;
     loop {
@@ -229,7 +244,7 @@ fn take_turn_to_reload(common: &Common) -> Result<File> {
     }
 }
 
-/// `None` if the verifier is of a release without this order.
+/// Sends a request. `None` if the verifier's release does not know it.
 fn ask_if_known<T: DeserializeOwned>(config: &Config, order: &Order) -> Result<Option<T>> {
     match ask(config, order) {
         Err(error) if error.to_string() == UNKNOWN_ORDER => Ok(None),
@@ -244,12 +259,14 @@ fn reach(common: &Common, config: &Config) -> Result<(Way, Apps)> {
             None => (Way::Reload, tables_of(config)),
         });
     }
+
     let has_a_set = config.database.is_some() || login::Database::knows_apps(&config.state_dir);
     let asked = has_a_set.then(|| {
         let loaded = Loaded::read(&common.path()?)?;
         let site = in_database(&loaded, AppChange::None)?;
         Ok((Way::Database(Box::new(loaded)), site))
     });
+
     Ok(match asked {
         Some(Ok(reached)) => reached,
         other => (Way::File(other.and_then(Result::err)), tables_of(config)),
@@ -263,7 +280,8 @@ fn tables_of(config: &Config) -> Apps {
     }
 }
 
-/// Waits for other commands on this machine, and for a verifier that is opening its database.
+/// Locks the configuration's directory. Waits for other commands on this machine, and for a verifier that is opening
+/// its database.
 fn take_turn(common: &Common) -> Result<File> {
     let path = common.path()?;
     let locked = path.canonicalize().and_then(|path| {
@@ -306,6 +324,7 @@ fn edited(text: &str, apps: &[App], id: &str, new: Option<&App>) -> Result<Strin
         .or_insert(toml_edit::array())
         .as_array_of_tables_mut()
         .ok_or_else(|| failed("write each application as an [[app]] table"))?;
+
     match (apps.iter().position(|app| app.id == id), new) {
         (None, None) => {}
         (Some(at), None) => drop(tables.remove(at)),
@@ -321,6 +340,7 @@ fn edited(text: &str, apps: &[App], id: &str, new: Option<&App>) -> Result<Strin
             document.set_trailing("");
         }
     }
+
     Ok(document.to_string())
 }
 
@@ -328,6 +348,7 @@ fn edited(text: &str, apps: &[App], id: &str, new: Option<&App>) -> Result<Strin
 fn write(table: &mut Table, old: &App, new: &App) -> Result {
     let keys = |app: &App| toml::Table::try_from(app).map_err(failed);
     let (old, new, usual) = (keys(old)?, keys(new)?, keys(&App::default())?);
+
     table.retain(|key, _| old.get(key) == new.get(key) || new.get(key) != usual.get(key));
     for key in base::config::field_names::<App>() {
         if let Some(setting) = new
@@ -354,6 +375,7 @@ fn replace(path: &Path, text: &str) -> Result {
         fchown(new, Some(old.uid()), Some(old.gid()))?;
         new.set_permissions(old.permissions())
     };
+
     fill(draft.file()).map_err(|error| draft.not_written(error))?;
     Ok(draft.replace()?)
 }

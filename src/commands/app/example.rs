@@ -53,6 +53,7 @@ pub(super) fn run(args: ExampleArgs) -> Result {
             base::files::read_text(file, 1_024)?.trim().to_owned(),
         ));
     }
+
     let party = Arc::new(party);
     wait(async {
         party.endpoint("authorization_endpoint").await?;
@@ -60,6 +61,7 @@ pub(super) fn run(args: ExampleArgs) -> Result {
             .await
             .map_err(|error| failed(format!("cannot listen on port {}: {error}", args.port)))?;
         println!("open {}", party.address());
+
         loop {
             let ((stream, _), party) =
                 (listener.accept().await.map_err(failed)?, Arc::clone(&party));
@@ -98,6 +100,7 @@ async fn answer(party: &Party, head: Parts) -> Reply {
             },
         }
     };
+
     answer.await.unwrap_or_else(|error: base::Error| {
         page(
             403,
@@ -119,6 +122,7 @@ async fn welcome(party: &Party, entered: &Entered) -> Result<Reply> {
         );
         return Ok(page(200, &content));
     }
+
     let offers = party.secret.as_ref().map_or(
         "",
         |_| "<p><a href=\"/phone\">Use my phone</a> · <a href=\"/sign\">Sign this</a></p>\n",
@@ -127,6 +131,7 @@ async fn welcome(party: &Party, entered: &Entered) -> Result<Reply> {
     logout
         .query_pairs_mut()
         .append_pair("post_logout_redirect_uri", &party.address());
+
     let [name, account, logout] =
         [&claims.preferred_username, &account, logout.as_str()].map(escape);
     let dtas = String::from_iter(
@@ -135,6 +140,7 @@ async fn welcome(party: &Party, entered: &Entered) -> Result<Reply> {
             .iter()
             .map(|name| format!("<li>D-TA {}</li>\n", escape(name))),
     );
+
     Ok(page(
         200,
         &format!(

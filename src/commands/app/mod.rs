@@ -1,4 +1,4 @@
-//! `dta app`: the commands that list and change the site's applications.
+//! `dta app`: the commands that list and change the login service's applications.
 
 mod apply;
 mod change;
@@ -202,6 +202,7 @@ impl Terms {
             None if self.no_claims => Vec::new(),
             None => old,
         };
+
         let given = self
             .allow_scope
             .chunks(2)
@@ -215,6 +216,7 @@ impl Terms {
             allowed_scopes = old.allowed_scopes;
         }
         allowed_scopes.retain(|rule| !rule.scope.is_empty());
+
         App {
             redirect: list(self.redirect).unwrap_or(old.redirect),
             logout_redirect: list(self.logout_redirect).unwrap_or(old.logout_redirect),
@@ -316,6 +318,7 @@ fn add(common: &Common, args: AddArgs) -> Result {
         public: args.public,
         ..App::default()
     });
+
     let is_of_apis = app.resource.is_some() || app.client_credentials;
     if app.redirect.is_empty() && !is_of_apis && !app.may_enrol && !app.radius && !app.device_grant
     {
@@ -324,6 +327,7 @@ fn add(common: &Common, args: AddArgs) -> Result {
             "an application needs --redirect, unless it has --device-grant, --resource, --client-credentials, --may-enrol or --radius",
         ));
     }
+
     let changed = change(common, &app.id, |old| match old {
         Some(App { id, .. }) => Err(refused(format!(
             "application {id:?}: this id is already in use"
@@ -342,6 +346,7 @@ fn print(app: &App) {
         .chain(calls.as_deref())
         .chain(groups.as_deref())
         .map(|mark| format!(" ({mark})"));
+
     println!(
         "{:<20} {}{}",
         app.id,

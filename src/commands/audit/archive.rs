@@ -32,20 +32,24 @@ pub(super) fn archive(args: ArchiveArgs) -> Result {
     let now = SystemClock.now().wall.unix_millis();
     let before = Timestamp::from_unix_millis(now.saturating_sub(SHARD_STAYS_DAYS * 86_400_000));
     let before = args.remove.then_some(before);
+
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
     let outcome = auditor::archive(&log, &key, &args.out, before, Some(&mut progress));
     bar.clear();
+
     let mut shards = outcome.map_err(refusal)?;
     for shard in &shards {
         drop(GiveBack::part(&shard.path, &args.out));
     }
+
     if is_json() {
         for shard in &mut shards {
             shard.path = as_text(&shard.path);
         }
         return print_json(&json!({ "shards": shards }));
     }
+
     if shards.is_empty() {
         println!("this log has no closed shards yet");
     }
@@ -66,6 +70,7 @@ fn line(shard: &Archived) -> String {
     } else {
         ""
     };
+
     format!(
         "entries {} to {}, closed {}: {copied}, verified{removed}: {}",
         shard.first,

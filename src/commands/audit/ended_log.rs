@@ -18,9 +18,9 @@ use super::input;
 use super::seen_dir::{self, ForkFile};
 use super::words::entries;
 
-/// What somebody has kept of a log that has ended.
+/// The evidence that somebody has stored of a log that has ended.
 pub(super) struct EndedLog {
-    /// A folder in `old-logs`, or a holder's history.
+    /// A folder in `old-logs`, or a holder's checkpoint file.
     place: PathBuf,
     /// The checkpoints with a valid signature, each with its file.
     checkpoints: Vec<(PathBuf, TreeHead)>,
@@ -31,7 +31,7 @@ pub(super) struct EndedLog {
     damage: Vec<String>,
 }
 
-/// A valid proof that a log of `shown` entries does not begin with an earlier one of `kept` entries.
+/// A valid proof that a log of `shown` entries does not begin with an earlier one of `stored` entries.
 struct ProvedFork {
     path: PathBuf,
     kept: u64,
@@ -59,7 +59,7 @@ impl EndedLog {
         Ok(ended)
     }
 
-    /// Takes the signed notes of one ended log in a holder's history.
+    /// Takes the signed notes of one ended log in a holder's checkpoint file.
     pub(super) fn in_history(path: &Path, notes: &[String], key: &VerifierKey) -> Self {
         let mut ended = Self::at(path);
         for note in notes {

@@ -53,6 +53,7 @@ pub(super) fn export(args: ExportArgs) -> Result {
     files::refuse_existing(&args.out)?;
     let (log, key) = args.log.open(&args.what.shard)?;
     let filter = args.what.filter()?;
+
     let draft = Draft::of(&args.out, Privacy::Secret)?;
     let failed = |error| draft.not_written(error);
     let mut out = BufWriter::new(draft.file());
@@ -61,6 +62,7 @@ pub(super) fn export(args: ExportArgs) -> Result {
         let head = csv::line(COLUMNS);
         out.write_all(head.as_bytes()).map_err(failed)?;
     }
+
     let mut exported = 0_u64;
     let mut bar = Bar::default();
     while let Some(entry) = next(&mut entries, &mut bar).map_err(refusal_with(&args.what.shard))? {
@@ -75,15 +77,18 @@ pub(super) fn export(args: ExportArgs) -> Result {
         .map_err(failed)?;
     }
     bar.clear();
+
     let read = Read::of(&entries)?;
     out.into_inner()
         .map_err(|error| failed(error.into_error()))?;
     draft.create()?;
+
     if is_json() {
         return print_json(&read.to_json(json!({
             "out": as_text(&args.out), "exported": exported,
         })));
     }
+
     println!(
         "exported: {} to {}",
         words::entries(exported),
@@ -100,6 +105,7 @@ fn row(entry: &Entry<'_>) -> String {
     for own in ["v", "index", "time", "event"] {
         fields.remove(own);
     }
+
     let mut text = |name: &str| match fields.remove(name) {
         Some(Value::String(text)) => text,
         Some(other) => other.to_string(),
@@ -111,6 +117,7 @@ fn row(entry: &Entry<'_>) -> String {
         true => String::new(),
         false => Value::Object(fields).to_string(),
     };
+
     let (index, time) = (entry.index.to_string(), entry.time.to_string());
     csv::line([
         index.as_str(),

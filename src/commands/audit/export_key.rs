@@ -39,10 +39,12 @@ pub(crate) struct ExportKeyArgs {
 /// Asks for confirmation, fetches the key and writes it. The authority logs the export.
 pub(super) fn export_key(args: ExportKeyArgs) -> Result {
     files::refuse_existing(&args.out)?;
+
     let reply: ManifestChainReply = args.socket.call(Op::ManifestChain {})?;
     let chain = chain(reply)?;
     let name = chain.current().authority.to_string();
     confirm(&args, &name)?;
+
     // Test the output file first: an export is logged even if the key cannot be saved.
     files::try_out(&args.out, MAX_LOG_KEY_FILE)?;
     let file = LogKeyFile {
@@ -50,6 +52,7 @@ pub(super) fn export_key(args: ExportKeyArgs) -> Result {
         key: ask(&args.socket, *chain.authority_id().as_bytes())?,
     };
     files::create(&args.out, file.to_text().as_bytes(), Privacy::Secret)?;
+
     if is_json() {
         return print_json(&json!({ "out": as_text(&args.out), "log": file.origin.to_string() }));
     }
@@ -59,7 +62,7 @@ pub(super) fn export_key(args: ExportKeyArgs) -> Result {
     Ok(())
 }
 
-/// Fetches the log key, sealed to a one-time key that is discarded afterwards.
+/// Fetches the log key, encrypted to a one-time key that is discarded afterwards.
 fn ask(socket: &SocketArgs, authority: [u8; 32]) -> Result<LogKey> {
     let failed = |error: &dyn std::fmt::Display| {
         Error::new(
@@ -67,10 +70,12 @@ fn ask(socket: &SocketArgs, authority: [u8; 32]) -> Result<LogKey> {
             format!("the authority sent no log key: {error}"),
         )
     };
+
     let mut random = Zeroizing::new([0; 32]);
     getrandom::fill(random.as_mut_slice()).map_err(|error| Error::new(Exit::Failed, error))?;
     let own = RecipientKey::derive(&random);
     let recipient = own.public();
+
     let reply: SealedReply = socket.call(Op::LogKey { recipient })?;
     let context = ReplyContext::of_log_key(AuthorityIdHex::from_bytes(authority));
     let opened = reply.open(&own, &context).map_err(|error| failed(&error))?;
@@ -102,6 +107,7 @@ fn confirm(args: &ExportKeyArgs, name: &str) -> Result {
             console::ask(&format!("Type {name} to export it: "), NAME)?
         }
     };
+
     match given == name {
         true => Ok(()),
         false => Err(Error::new(

@@ -61,11 +61,13 @@ pub(super) fn find(args: FindArgs) -> Result {
         return Err(Error::new(Exit::Refused, what)
             .remedy_is("pass a log key and a verifier key from the same authority"));
     }
+
     let identity = identity(&args)?;
     let tags = Suite::ALL.map(|suite| {
         let point: IdentityPoint = IdentityPoint::hash(suite, &identity);
         file.key.tag(&point.to_compressed())
     });
+
     let mut entries = signed_entries(&log, &vkey, &args.shard, &args.seen)?;
     let (mut found, mut commitment) = (Found::default(), Commitment::default());
     let mut bar = Bar::default();
@@ -74,14 +76,17 @@ pub(super) fn find(args: FindArgs) -> Result {
         found.look_at(&entry, &tags);
     }
     bar.clear();
+
     commitment.check(&args.key)?;
     let read = WasRead::of(&entries)?;
+
     if is_json() {
         return print_json(&read.to_json(json!({
             "found": found.counts, "entries": found.entries, "revoked": found.revoked,
             "key_checked": commitment.first.is_some(),
         })));
     }
+
     found.lines.iter().for_each(|line| println!("{line}"));
     println!("{}", found.answer(&read));
     println!("key:      {}", commitment.said());
@@ -103,12 +108,14 @@ impl Commitment {
         if !matches!(entry.event, "unlocked" | "shard-opened") {
             return;
         }
+
         let check = match entry.event() {
             Ok(
                 Event::Unlocked { log_key_check, .. } | Event::ShardOpened { log_key_check, .. },
             ) => log_key_check,
             _ => None,
         };
+
         let place = match check {
             Some(check) if check == key.check_value() => &mut self.first,
             Some(_) => &mut self.other,
@@ -122,6 +129,7 @@ impl Commitment {
         let Some(other) = self.other else {
             return Ok(());
         };
+
         let what = format!(
             "{} is not this log's key: entry {other} commits to a different key, so this one would find nothing",
             path.display()
@@ -162,6 +170,7 @@ impl Found {
         if !has_tags {
             return;
         }
+
         let fields = entry.fields();
         let is_tag = |value: &Value| {
             let tag = value.as_str().and_then(|text| text.parse::<Hex<32>>().ok());
@@ -171,11 +180,13 @@ impl Found {
             Some(Value::Array(many)) => many.iter().any(is_tag),
             one => one.is_some_and(is_tag),
         };
+
         // The request named several identities, and this one got no permits.
         let left_out = is_in("revoked");
         if !left_out && !is_in("identities") && !is_in("identity") {
             return;
         }
+
         let event = if left_out { "refused" } else { entry.event };
         *self.counts.entry(event.to_owned()).or_default() += 1;
         if let "identity-revoked" | "revocation-lifted" = entry.event
@@ -184,6 +195,7 @@ impl Found {
             let is_revoked = entry.event == "identity-revoked";
             self.revoked.insert(customer.clone(), is_revoked);
         }
+
         self.lines.push(shortened(entry, tags));
         self.entries.push(json!({
             "index": entry.index, "time": entry.time, "event": entry.event,
@@ -201,12 +213,14 @@ impl Found {
             (0, _) => format!(" in the first {}", counted(size, "entry")),
             (begin, _) => format!(" in the entries from {begin} on, before entry {size}"),
         };
+
         let of = |event: &str| self.counts.get(event).copied().unwrap_or_default();
         let issued = match of("client-share") {
             0 => format!("no: no client share was issued for this identity{place}"),
             1 => format!("yes: 1 client share was issued for this identity{place}"),
             more => format!("yes: {more} client shares were issued for this identity{place}"),
         };
+
         // A refused request is read only up to the reason for refusal. So only a refusal for a revoked identity names
         // the identity.
         let permits = agreeing(
@@ -225,15 +239,18 @@ impl Found {
             let names: Vec<_> = customers.map(|(customer, _)| customer.as_str()).collect();
             names.join(", ")
         };
+
         let when = if read.tail == 0 { "now" } else { "by then" };
         let mut said = match by(true) {
             none if none.is_empty() => format!("by no customer {when}"),
             customers => format!("{when} by {customers}"),
         };
+
         let lifted = by(false);
         if !lifted.is_empty() {
             said.push_str(&format!("; lifted by {lifted}"));
         }
+
         if read.begin > 0 {
             let begin = read.begin;
             said.push_str(&format!(
@@ -253,6 +270,7 @@ fn shortened(entry: &Entry<'_>, tags: &[IdentityTag]) -> String {
             text = format!("{before}{after}");
         }
     }
+
     tags.iter().fold(text, |text, tag| {
         text.replace(&format!(" identity={tag}"), "")
     })
@@ -283,6 +301,7 @@ fn read_identity(path: &Path) -> Result<Zeroizing<String>> {
     if path != Path::new("-") {
         return Ok(Zeroizing::new(input::IDENTITY.read(path)?));
     }
+
     let mut text = Zeroizing::new(String::new());
     let input = std::io::stdin().lock();
     let read = input.take(MAX_IDENTITY_FILE).read_to_string(&mut text);

@@ -62,7 +62,7 @@ struct Witness {
 
 /// Why a witness has not cosigned.
 enum Uncosigned {
-    /// It may well cosign at the next run.
+    /// The witness gave no usable answer, and may well cosign at the next run.
     Silent(String),
     Refused(Error),
 }
@@ -87,6 +87,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
         .chunks(2)
         .map(|pair| Witness::of(&pair[0], &pair[1]));
     let witnesses = witnesses.collect::<Result<Vec<_>>>()?;
+
     let ca = args.ca_file.as_deref().map(|path| {
         read_certificates(Pem {
             key: "--ca-file",
@@ -97,6 +98,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
     let follower = Follower::new(&args.url, ca.as_deref(), key.clone(), &args.dir);
     let follower = follower.map_err(|why| usage(format!("--url: {why}")))?;
     let agent = Agent::new(args.witness_ca_file.as_deref())?;
+
     wait(async {
         let explained = |error| explained(&args.url, error);
         if args.accept_new_log {
@@ -106,6 +108,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
                 &format!("the old evidence is in {}", kept.display()),
             );
         }
+
         let (latest, unproved) = follower.follow().await.map_err(explained)?;
         let mut errors = Vec::from_iter(
             unproved
@@ -113,6 +116,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
                 .filter(|it| it.is_overdue())
                 .map(|it| crate::commands::request::unproved(&args.url, it)),
         );
+
         let mut told = Vec::new();
         for witness in &witnesses {
             let outcome = witness.have_cosigned(&follower, &key, agent.clone()).await;
@@ -128,6 +132,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
             );
             told.push((witness.key.name(), last, why));
         }
+
         let size = latest.head().size;
         if is_json() {
             let each = told.iter().map(|(name, last, why)| {
@@ -161,18 +166,21 @@ pub(super) fn follow(args: &FollowArgs) -> Result {
                 }
             }
         }
+
         errors.sort_by_key(|error| error.exit() != Exit::Refused);
         errors.into_iter().next().map_or(Ok(()), Err)
     })?
 }
 
-/// Exit code 4 is an alarm here, so a D-TA that only gives no answer must not cause it.
+/// Adds the exit code and the remedy to an error. Exit code 4 is an alarm here, so a D-TA that merely does not answer
+/// must not cause it.
 fn explained(url: &str, error: DtaError) -> Error {
     let is_about_the_log = matches!(error, DtaError::Log(_));
     let error = ClientError::Dta {
         dta: url.to_owned(),
         source: Box::new(error),
     };
+
     match (error.is_a_contradiction(), is_about_the_log) {
         _ if error.is_disk_full() => {
             failed(error.why_unread()).remedy_is("free some space for --dir, and run this again")
@@ -199,6 +207,7 @@ impl Witness {
             ))
             .remedy_is("pass the witness's key first, and then its address")
         })?;
+
         let key = match key.parse() {
             Ok(key) => key,
             Err(error) if key.contains('+') && !Path::new(key).exists() => {
@@ -218,13 +227,14 @@ impl Witness {
         directory.join(format!("witness-{}.cosigned", hex::encode(&name.0[..8])))
     }
 
-    /// The size and the time of the last checkpoint that it has cosigned here.
+    /// The size and the time of the last checkpoint that this witness has cosigned here.
     fn last(&self, directory: &Path, log: &VerifierKey) -> Option<(u64, Timestamp)> {
         let checkpoint = Checkpoint::read(&self.file(directory), log).ok()?;
         Some((checkpoint.head().size, self.key.cosigned(&checkpoint).ok()?))
     }
 
-    /// It sends the checkpoint even if the log has not grown, because the cosignature's time is worth having.
+    /// Asks the witness to cosign the latest checkpoint. Does so even if the log has not grown, because the
+    /// cosignature's time is worth having.
     async fn have_cosigned(
         &self,
         follower: &Follower,
@@ -235,6 +245,7 @@ impl Witness {
         let mut old = self
             .last(follower.evidence(), log)
             .map_or(0, |(size, _)| size);
+
         for _ in 0..MOST_TRIES {
             let (latest, proof) = follower
                 .proof_from(old)
@@ -255,6 +266,7 @@ impl Witness {
                     )));
                 }
             };
+
             let reply = agent
                 .post(&self.url, "text/plain", proof.to_string().into_bytes())
                 .await;
@@ -270,6 +282,7 @@ impl Witness {
                 Answer::Silence(why) => return Err(Uncosigned::Silent(why)),
             }
         }
+
         Err(Uncosigned::Silent(
             "it names another size each time".to_owned(),
         ))
@@ -302,7 +315,8 @@ impl Witness {
         ))
     }
 
-    /// A witness that is silent is an error once its last cosignature is an hour old.
+    /// The error to report, if any. A witness that does not answer is an error only once its last cosignature is an
+    /// hour old.
     fn verdict(&self, why: Uncosigned, last: Option<Timestamp>) -> Option<Error> {
         let since = match (&why, last) {
             (Uncosigned::Silent(_), Some(last))
@@ -313,6 +327,7 @@ impl Witness {
             (_, Some(last)) => format!("since {last}"),
             (_, None) => "yet".to_owned(),
         };
+
         Some(match why {
             Uncosigned::Refused(error) => error,
             Uncosigned::Silent(why) => failed(format!(

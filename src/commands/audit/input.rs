@@ -74,6 +74,7 @@ impl Kind {
         if bytes.is_empty() {
             return Err(self.refuse(path, "it is empty"));
         }
+
         let decoded = text::decode(&bytes).map_err(|error| self.refuse(path, error))?;
         Ok(text::signed_note(&decoded))
     }
@@ -104,6 +105,7 @@ pub(super) fn log(directory: &Path) -> Result {
         }
         Ok(_) => return Ok(()),
     };
+
     let what = format!("{} contains no audit log: {why}", directory.display());
     let remedy = "pass the directory that contains `journal` and `checkpoint`";
     Err(Error::new(Exit::Failed, what).remedy_is(remedy))
@@ -136,6 +138,7 @@ pub(super) fn kept_checkpoint(path: &Path, key: &VerifierKey) -> Result<Checkpoi
         let text = text::decode(&read_regular(path, PROOF.limit).ok()?).ok()?;
         Checkpoint::open(&text::signed_note(&text), key).ok()
     };
+
     Checkpoint::read(path, key).or_else(|error| saved_anew().ok_or(error)).map_err(|error| match error {
         ReadCheckpointError::Io(error)
             if !matches!(

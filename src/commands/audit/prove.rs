@@ -66,6 +66,7 @@ pub(super) fn prove(args: ProveArgs) -> Result {
         Some(kept) => input::kept_checkpoint(&kept, &key)?,
         None => input::judged_checkpoint(&log.join("checkpoint"), &key)?,
     };
+
     let size = checkpoint.head().size;
     let (text, said) = match (args.what.entry, args.what.since) {
         (Some(index), _) => {
@@ -87,6 +88,7 @@ pub(super) fn prove(args: ProveArgs) -> Result {
         }
         (None, None) => unreachable!("clap asks for one of the two"),
     };
+
     files::create(&args.out, text.as_bytes(), Privacy::Public)?;
     let out = args.out.display();
     match is_json() {
@@ -102,6 +104,7 @@ pub(super) fn prove(args: ProveArgs) -> Result {
 pub(super) fn check_proof(args: CheckProofArgs) -> Result {
     let key = input::verifier_key(&args.vkey)?;
     let text = input::PROOF.read(&args.proof)?;
+
     let refused = |error: ProofError| {
         let (remedy, proof) = (error.remedy(), args.proof.display());
         let (exit, what) = match error {
@@ -112,6 +115,7 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
         };
         Error::new(exit, what).with_remedy(remedy)
     };
+
     let (checkpoint, said, fields) = match args.since {
         Some(old) => {
             let old = seen::read_one(&old, &key)?.head();
@@ -140,6 +144,7 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
             )
         }
     };
+
     if let Some(expected) = args.checkpoint {
         compare(
             &checkpoint,
@@ -147,6 +152,7 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
             &expected,
         )?;
     }
+
     if is_json() {
         let mut fields = fields;
         fields["proved"] = true.into();
@@ -154,6 +160,7 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
         fields["root"] = checkpoint.head().root.to_string().into();
         return print_json(&fields);
     }
+
     println!("proved: {said}");
     println!(
         "signed: {}, root {}",
@@ -168,6 +175,7 @@ fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
     if found == expected {
         return Ok(());
     }
+
     let what = format!(
         "the proof is for a log of {}, but {} covers {}",
         counted(found.size, "entry"),

@@ -69,6 +69,7 @@ pub(super) fn signed_entries(
 ) -> Result<SignedEntries> {
     let seen = seen::read(seen, key)?;
     let entries = SignedEntries::open(log, key, shards).map_err(refusal_with(shards))?;
+
     let begin = entries.begin();
     let before = seen.iter().find(|(_, seen)| seen.head().size < begin);
     if let Some((path, checkpoint)) = before {
@@ -80,6 +81,7 @@ pub(super) fn signed_entries(
         let remedy = "pass the earlier shards with --shard, or check that checkpoint with `dta audit verify`, which uses the tiles";
         return Err(Error::new(Exit::Failed, what).remedy_is(remedy));
     }
+
     Ok(entries.with_seen(seen))
 }
 
@@ -117,6 +119,7 @@ impl Read {
         let read = entries(head.size - begin);
         println!("verified: {read} from {begin} on, exactly as signed");
         println!("signed:   {}, root {}", entries(head.size), head.root);
+
         if let Some(outdated) = &self.outdated {
             println!("OLDER:    {}", said_of(outdated));
             println!("          {OUTDATED}");
@@ -165,6 +168,7 @@ impl Bar {
         if progress.total < PROGRESS_FROM_BYTES {
             return;
         }
+
         let bar = self.0.get_or_insert_with(|| {
             let style = ProgressStyle::with_template(
                 "verifying {bar:32} {bytes}/{total_bytes} {bytes_per_sec} {eta}",
@@ -187,6 +191,7 @@ pub(super) fn refuse_impossible(count: u64) -> Result {
     if count == 0 {
         return Ok(());
     }
+
     let what = format!(
         "the log records an impossible history in {}",
         entries(count)

@@ -26,11 +26,13 @@ pub(crate) struct RestoreTilesArgs {
 pub(super) fn restore_tiles(args: RestoreTilesArgs) -> Result {
     let (log, key) = args.log.open(&args.shard)?;
     refuse_root_in(&log)?;
+
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
     let outcome = auditor::restore_tiles(&log, &key, &args.shard, Some(&mut progress));
     bar.clear();
     let entries = outcome.map_err(refusal)?;
+
     if is_json() {
         return print_json(&json!({ "entries": entries }));
     }

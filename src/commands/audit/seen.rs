@@ -1,4 +1,4 @@
-//! Earlier views of a log: signed notes, the records that a holder's tool keeps, or a customer's directory.
+//! Reads earlier views of a log: signed notes, a holder's checkpoint file, or a customer's directory.
 
 use std::path::{Path, PathBuf};
 
@@ -27,7 +27,7 @@ pub(super) struct Seen {
     pub(super) ended: Vec<EndedLog>,
 }
 
-/// The signed notes in a directory or a holder's history, before their signatures are checked.
+/// The signed notes in a directory or a holder's checkpoint file, before their signatures are checked.
 struct Kept {
     notes: Vec<(PathBuf, String)>,
     ended: Vec<EndedLog>,
@@ -62,6 +62,7 @@ pub(super) fn read_all(paths: &[PathBuf], key: &VerifierKey) -> Result<Seen> {
         seen.checkpoints.extend(open_all(path, kept.notes, key)?);
         seen.ended.extend(kept.ended);
     }
+
     Ok(seen)
 }
 
@@ -121,11 +122,12 @@ fn open_all(
     for (file, note) in notes {
         match Checkpoint::open(&note, key) {
             Ok(checkpoint) => all.push((file, checkpoint)),
-            // A removed HSM has signed it, or it is from before a recovery.
+            // A removed HSM signed this checkpoint, or it is from before a recovery.
             Err(CheckpointFault::Note(NoteError::Unsigned { .. })) => of_other_keys += 1,
             Err(fault) => return Err(input::CHECKPOINT.refuse(&file, fault)),
         }
     }
+
     if of_other_keys > 0 {
         let text = format!(
             "{} in {} cannot be checked, because --vkey lacks the key",
@@ -135,7 +137,7 @@ fn open_all(
         console::print_complaint("warning: ", &text);
     }
 
-    // Of equal checkpoints, a witness's has more to tell.
+    // Among equal checkpoints, keep those that a witness has cosigned.
     let is_cosigned = |file: &Path| file.extension().is_some_and(|ending| ending == "cosigned");
     all.sort_by_key(|(file, one)| (one.head().size, !is_cosigned(file)));
     all.dedup_by(|(file, one), (_, kept)| one.head() == kept.head() && !is_cosigned(file));
@@ -171,10 +173,12 @@ fn remembered(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
             "the log was not checked: pass the file of a holder who has answered this authority";
         Error::new(Exit::Failed, format!("{} {why}", path.display())).remedy_is(remedy)
     };
+
     let origin = key.origin().as_str();
     let authority = origin
         .strip_prefix("dta/")
         .and_then(|id| id.parse::<AuthorityId>().ok());
+
     let seen = SeenFile::read(path).map_err(|error| {
         let cause = std::error::Error::source(&error).map(ToString::to_string);
         let cause = cause.unwrap_or_else(|| error.to_string());
@@ -185,12 +189,14 @@ fn remembered(path: &Path, key: &VerifierKey) -> Result<Checkpoint> {
             _ => format!("was not written by a holder's tool: {cause}"),
         })
     })?;
+
     let log = authority.and_then(|authority| seen.log_of(authority));
     let log = log.ok_or_else(|| failed(format!("has no record of the audit log of {origin}")))?;
     let head = TreeHead {
         size: log.size,
         root: Hash::from(log.root.0),
     };
+
     match authority.and_then(|authority| seen.note_of(authority)) {
         None => Ok(Checkpoint::remembered(head)),
         Some(note) => match Checkpoint::open(note, key) {

@@ -30,6 +30,7 @@ pub(super) fn files(directory: &Path, origin: &Origin) -> io::Result<Vec<PathBuf
     if directory.join(FORK).exists() || directory.join("latest.checkpoint").exists() {
         folders.push(directory.to_owned());
     }
+
     for folder in folders {
         files.extend(
             base::files::raw::entries(&folder)?

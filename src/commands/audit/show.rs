@@ -50,6 +50,7 @@ pub(super) fn show(args: ShowArgs) -> Result {
     if key.is_none() && !args.seen.is_empty() {
         return Err(missing_key());
     }
+
     let shards = &args.what.shard;
     let log = &args.log.directory(shards)?;
     let filter = args.what.filter()?;
@@ -120,6 +121,7 @@ impl Source {
                     head.root
                 );
                 console::print_complaint("verified: ", &said);
+
                 if let Some(outdated) = entries.outdated() {
                     let said = format!("{}: {OUTDATED}", said_of(&outdated));
                     console::print_complaint("OLDER: ", &said);
@@ -215,6 +217,7 @@ fn print(
     let (mut read, mut shown) = (0_u64, 0_u64);
     // A checkpoint that was outdated from the start has already been reported.
     let was_outdated = source.outdated().is_some();
+
     loop {
         let mut is_over = false;
         while let Some(entry) = source.next_entry()? {
@@ -230,6 +233,7 @@ fn print(
             }
         }
         out.flush()?;
+
         if is_over || !args.follow {
             if shown == 0 {
                 let why = match args.after {
@@ -240,6 +244,7 @@ fn print(
             }
             return Ok(());
         }
+
         std::thread::sleep(PAUSE);
         source.look_again()?;
         if let Some(outdated) = source.outdated().filter(|_| !was_outdated) {

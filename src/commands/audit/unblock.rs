@@ -38,6 +38,7 @@ pub(super) fn unblock(args: UnblockArgs) -> Result {
         uid: rustix::process::getuid().as_raw(),
         claimed_login_uid: cli_support::socket::login_uid(),
     };
+
     let cleared = Log::unblock(&log, &key, options, operator).map_err(|error| {
         let exit = match error {
             OpenError::InUse { .. } => Exit::Conflict,
@@ -48,6 +49,7 @@ pub(super) fn unblock(args: UnblockArgs) -> Result {
         let remedy = error.remedy();
         Error::new(exit, error).with_remedy(remedy)
     })?;
+
     if is_json() {
         return print_json(&json!({ "cleared": cleared }));
     }

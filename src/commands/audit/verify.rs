@@ -55,8 +55,10 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         None => None,
     };
     let is_continued = from.is_some();
+
     let witnesses = args.witness.iter().map(|path| witness::read_witness(path));
     let witnesses: Vec<WitnessKey> = witnesses.collect::<Result<_>>()?;
+
     let mut bar = Bar::default();
     let mut progress = |progress: Progress| bar.at(progress);
     let options = VerifyOptions {
@@ -67,6 +69,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     };
     let outcome = auditor::verify(&log, &key, options);
     bar.clear();
+
     let mut report = match outcome {
         Ok(report) => report,
         Err(error) => {
@@ -76,6 +79,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
             return Err(refusal_with(&args.shard)(error));
         }
     };
+
     let witnessed = witnesses.iter().map(|witness| witnessed(witness, &known));
     let witnessed: Vec<Witnessed> = witnessed.collect::<Result<_>>()?;
 
@@ -90,6 +94,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         if let Some(outdated) = &mut report.outdated {
             outdated.newer = as_text(&outdated.newer);
         }
+
         let mut fields =
             serde_json::to_value(&report).map_err(|error| Error::new(Exit::Failed, error))?;
         fields["verified"] = report.impossible.is_empty().into();
@@ -99,9 +104,11 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         if !accepted.is_empty() {
             fields["accepted"] = accepted.iter().map(Comparison::to_json).collect();
         }
+
         print_json(&fields)?;
         return refuse_impossible(report.impossible_count);
     }
+
     let read = entries(report.size - report.begin);
     let verdict = if report.impossible.is_empty() {
         "verified:"
@@ -112,6 +119,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     if let (Some(first), Some(last)) = (report.first, report.last) {
         println!("from {first} to {last}");
     }
+
     if report.begin > 0 {
         println!(
             "begin:    entry {}; the entries before it were not read",
@@ -123,6 +131,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         println!("MISSING:  {what}");
         println!("          {remedy}");
     }
+
     match report.tiles {
         Some(1) => println!("tiles:    1 file matches the entries"),
         Some(tiles) => println!(
@@ -139,11 +148,13 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
         );
         println!("          {UNDERIVED}");
     }
+
     println!("signed:   {}, root {}", entries(report.signed), report.root);
     if let Some(outdated) = &report.outdated {
         println!("OLDER:    {}", said_of(outdated));
         println!("          {OUTDATED}");
     }
+
     match report.seen {
         0 if is_continued => {}
         0 => println!("seen:     nothing to compare with (--seen): truncation would go unnoticed"),
@@ -154,6 +165,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     for Witnessed { name, size, time } in &witnessed {
         println!("witness:  {} by {name} at {time}", entries(*size));
     }
+
     for found in &report.found_unsigned {
         let count = entries(found.end - found.start);
         println!(
@@ -164,6 +176,7 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
     if !report.found_unsigned.is_empty() {
         println!("          a crash or a forger can leave such entries; they grant nothing");
     }
+
     match report.unsigned_tail {
         0 => {}
         1 => println!("unsigned: the last entry has no checkpoint yet"),
@@ -178,12 +191,14 @@ pub(super) fn verify(args: VerifyArgs) -> Result {
             counted(report.torn_bytes, "byte")
         );
     }
+
     for path in &report.passed_over {
         println!("ignored:  {path} is not part of a log");
     }
     for Impossible { index, time, what } in &report.impossible {
         println!("IMPOSSIBLE: entry {index}, {time}: {what}");
     }
+
     refuse_impossible(report.impossible_count)
 }
 
@@ -206,6 +221,7 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> Result<Wit
     let refused = |error: CosignatureError, path: &Path| {
         Error::new(Exit::Refused, format!("{}: {error}", path.display())).remedy_is(REMEDY)
     };
+
     let (mut best, mut none): (Option<Witnessed>, _) = (None, None);
     // A holder's record is not a signed note.
     let notes = seen.iter().filter(|(_, seen)| !seen.note().is_empty());
@@ -222,6 +238,7 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> Result<Wit
             Err(error) => return Err(refused(error, path)),
         }
     }
+
     match (best, none) {
         (Some(best), _) => Ok(best),
         (None, Some(error)) => Err(error),
@@ -266,5 +283,6 @@ fn failure(error: &VerifyError) -> Value {
         }
         _ => {}
     }
+
     fields
 }

@@ -20,6 +20,7 @@ pub(super) fn vkey(args: &VkeyArgs) -> Result {
         .first()
         .expect("a verified manifest has a node");
     let text = verifier_of_all(&chain, node).to_file();
+
     if is_json() {
         return print_json(&json!({ "verifier_key": text }));
     }

@@ -38,7 +38,8 @@ impl WhichLog {
         Ok(directory)
     }
 
-    /// A log that is named by its path is never judged by the key of whatever D-TA this machine has.
+    /// The verifier key, if there is one. A log that is named by its path is never verified with the key of this
+    /// machine's D-TA.
     pub(super) fn key(&self) -> Result<Option<VerifierKey>> {
         let file = match (&self.vkey, &self.log) {
             (None, None) => Some(self.dta()?.etc("authority.vkey")).filter(|file| file.exists()),

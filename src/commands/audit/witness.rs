@@ -103,12 +103,14 @@ fn new_key(args: NewKeyArgs) -> Result {
     files::make_directories(&args.out)?;
     let line = zeroize::Zeroizing::new(format!("{}\n", *secret.to_line()));
     files::create(&args.out.join(SECRET), line.as_bytes(), Privacy::Secret)?;
+
     let public = secret.public().to_string();
     let file = format!("{public}\n");
     files::create(&args.out.join(PUBLIC), file.as_bytes(), Privacy::Public)?;
     for name in [SECRET, PUBLIC] {
         drop(GiveBack::part(&args.out.join(name), &args.out));
     }
+
     if is_json() {
         return print_json(&json!({ "witness": as_text(&args.out), "vkey": public }));
     }
@@ -123,6 +125,7 @@ fn cosign(args: CosignArgs) -> Result {
     if let Some(log) = &args.source.log {
         input::log(log)?;
     }
+
     let secret = read_secret(&args.witness)?;
     let _lock = lock(&args.witness)?;
     let kept = kept(&args.witness, &key);
@@ -131,6 +134,7 @@ fn cosign(args: CosignArgs) -> Result {
         false => None,
     };
     check_begin(&args, last.is_some(), &key)?;
+
     let (new, proof) = bring(&args, last.as_ref(), &key)?;
     let proof = proof.as_ref().map(|proof| (proof, &key));
     let cosigned = secret
@@ -139,10 +143,13 @@ fn cosign(args: CosignArgs) -> Result {
             let remedy = error.remedy();
             Error::new(Exit::Refused, error).with_remedy(remedy)
         })?;
+
+    // Store the checkpoint before releasing the cosignature, so that a crash cannot make this witness forget it.
     let note = cosigned.note().as_bytes();
     files::replace(&kept, note, Privacy::Secret)?;
     drop(GiveBack::part(&kept, &args.witness));
     files::create(&args.out, note, Privacy::Public)?;
+
     let head = cosigned.head();
     if is_json() {
         return print_json(&json!({
@@ -151,6 +158,7 @@ fn cosign(args: CosignArgs) -> Result {
             "since": last.map(|last| last.head().size),
         }));
     }
+
     println!(
         "cosigned: {}, root {}",
         counted(head.size, "entry"),
@@ -180,6 +188,7 @@ fn check_begin(args: &CosignArgs, has_last: bool, key: &VerifierKey) -> Result {
             "if that is correct, pass --begin; otherwise find the witness directory with its last cosigned checkpoint",
         ),
     };
+
     let what = format!("{what}, {}", key.origin());
     Err(Error::new(Exit::Conflict, what).remedy_is(remedy))
 }
@@ -201,6 +210,7 @@ fn bring(
         });
         return Ok((input::judged_checkpoint(path, key)?, proof.transpose()?));
     }
+
     let log = args.source.log.as_ref().expect("clap asks for one of two");
     let new = input::judged_checkpoint(&log.join("checkpoint"), key)?;
     let proof = match last {
@@ -227,6 +237,7 @@ fn lock(witness: &Path) -> Result<File> {
         Error::new(Exit::Conflict, what)
             .remedy_is("wait until the other `dta audit witness` is done")
     };
+
     let file = File::open(&path).map_err(failed)?;
     let operation = rustix::fs::FlockOperation::NonBlockingLockExclusive;
     rustix::fs::flock(&file, operation).map_err(|error| failed(error.into()))?;

@@ -1,4 +1,4 @@
-//! Numbers in sentences.
+//! Phrases that count a log's entries, for messages.
 
 use base::words::{agreeing, counted};
 

@@ -1,4 +1,4 @@
-//! Code shared by the commands that change a customer.
+//! Sends a change of a customer to the authority, and prints the customer's report.
 
 use base::Result;
 use cli_support::output::{is_json, print_json};
@@ -39,6 +39,7 @@ pub(super) fn describe(report: &CustomerReport) -> String {
             );
         }
     }
+
     for key in &report.signing_keys {
         let roles: Vec<_> = key.roles.iter().map(Role::to_string).collect();
         let state = if key.revoked { ", revoked" } else { "" };
@@ -46,6 +47,7 @@ pub(super) fn describe(report: &CustomerReport) -> String {
             let time = seconds.and_then(Timestamp::from_unix_seconds);
             time.map_or_else(String::new, |time| format!("    {word} {time}\n"))
         };
+
         text += &format!(
             "  signing key {} {}{state}\n    {}\n",
             key.keyid,
@@ -55,9 +57,11 @@ pub(super) fn describe(report: &CustomerReport) -> String {
         text += &time("valid from", key.not_before);
         text += &time("valid until", key.not_after);
     }
+
     if report.revocations > 0 {
         text += &format!("  {} revoked identities\n", report.revocations);
     }
+
     if !report.issued.is_empty() {
         text += "  issued on       client shares  server shares  time permits  refused\n";
     }
@@ -67,5 +71,6 @@ pub(super) fn describe(report: &CustomerReport) -> String {
             day.day, day.client_shares, day.server_shares, day.time_permits, day.refused
         );
     }
+
     text
 }

@@ -1,6 +1,6 @@
 //! `dta customer key ...`: a customer's signing keys.
 //!
-//! An operator cannot add a key alone, and only submits an order signed by one of the customer's keys or by the
+//! An operator cannot add a key alone, and only submits a request signed by one of the customer's keys or by the
 //! approvers.
 
 use std::path::{Path, PathBuf};
@@ -113,11 +113,13 @@ fn add(args: &AddArgs) -> Result {
     let path = path.ok_or(KeyOrderFault::Nobody)?;
     let text = read_order_text(path)?;
     let order = read_order(path, &text)?;
+
     if let Some(file) = &args.key
         && read_public_key(file)? != order.key
     {
         return Err(KeyOrderFault::OtherKey(file.clone()).into());
     }
+
     let approved = match (&args.plan, &args.transcript) {
         (Some(plan), Some(transcript)) if args.order.is_some() => {
             let transcript = files::read_json(transcript, LONGEST_TRANSCRIPT)?.to_string();
@@ -132,6 +134,7 @@ fn add(args: &AddArgs) -> Result {
         }
         _ => None,
     };
+
     let op = Op::KeyAdd {
         name: args.name.clone(),
         order: text,
@@ -145,9 +148,11 @@ fn order(args: &OrderArgs) -> Result {
     let chain = manifest_chain(&args.socket)?;
     let authority = AuthorityIdHex::from_bytes(*chain.authority_id().as_bytes());
     let order = args.wanted.order(&key, authority, &args.name)?;
+
     let text = order.to_text();
     read_order(&args.out, &text)?;
     files::create(&args.out, text.as_bytes(), Privacy::Public)?;
+
     if is_json() {
         return print_json(&serde_json::json!({
             "keyid": key.keyid(),
@@ -155,12 +160,13 @@ fn order(args: &OrderArgs) -> Result {
             "sha256": hex::encode(order.hash()),
         }));
     }
+
     print!("{}", with_dates(&order));
     eprintln!("written: {}", args.out.display());
     Ok(())
 }
 
-/// Parses an order, signed or not.
+/// Parses a key request, signed or not.
 fn read_order(path: &Path, text: &str) -> Result<KeyOrder, KeyOrderFault> {
     if let Ok(order) = KeyOrder::parse(text.as_bytes()) {
         return Ok(order);

@@ -193,6 +193,7 @@ impl From<CustomerError> for Error {
 
 fn add(args: AddArgs) -> Result {
     warn_of(args.suite, args.accept_milagro_risk)?;
+
     let key_pem = read_key(&args.key)?;
     let op = Op::CustomerAdd {
         name: args.name,
@@ -202,6 +203,7 @@ fn add(args: AddArgs) -> Result {
         lift_key_pem: args.lift_key.as_deref().map(read_key).transpose()?,
     };
     let mut report: CustomerReport = args.socket.call(op)?;
+
     let ca_file = args.ca_file.or_else(|| own_ca_file(&args.socket));
     let line = |key, file: Option<String>| {
         file.map(|file| format!("{key} = {}\n", toml::Value::from(file)))
@@ -213,6 +215,7 @@ fn add(args: AddArgs) -> Result {
         line("ca_file", ca_file)
     );
     report.customer_toml = report.customer_toml.replacen("[[dta]]\n", &head, 1);
+
     hand_out(&report)
 }
 
@@ -238,6 +241,7 @@ fn warn_of(suite: Suite, accepted: bool) -> Result<(), CustomerError> {
     if let Some(fits) = fits {
         console::print_complaint("note: ", fits);
     }
+
     if suite != Suite::Milagro {
         return Ok(());
     }
@@ -252,6 +256,7 @@ fn rotate(args: RotateArgs) -> Result {
     if let Some(suite) = args.suite {
         warn_of(suite, args.accept_milagro_risk)?;
     }
+
     let op = Op::CustomerRotate {
         name: args.name,
         suite: args.suite,
@@ -266,6 +271,7 @@ fn retire(args: RetireArgs) -> Result {
         Some(yes) => return Err(CustomerError::NamesDiffer { key: args.key, yes }.into()),
         None => confirm(&args)?,
     }
+
     let op = Op::CustomerRetire {
         name: args.name,
         key: args.key,
@@ -329,6 +335,7 @@ fn confirm(args: &RetireArgs) -> Result {
             args.key
         ),
     );
+
     let question = format!("Type the customer's name to retire {}: ", args.key);
     let typed = console::ask(&question, Needed::NAME_AGAIN)?;
     if typed != args.name {
@@ -341,6 +348,7 @@ fn hand_out(report: &CustomerReport) -> Result {
     if is_json() {
         return print_json(report);
     }
+
     // Standard output carries only what the customer needs, so that it can be redirected to a file.
     eprint!("{}", describe(report));
     eprintln!("the customer adds these lines to its customer.toml:");
@@ -353,6 +361,7 @@ fn list(socket: &SocketArgs) -> Result {
     if is_json() {
         return print_json(&reply);
     }
+
     println!(
         "{:<24}{:<12}{:<24}SIGNING KEYS",
         "NAME", "STATUS", "MASTER KEYS"
@@ -368,6 +377,7 @@ fn list(socket: &SocketArgs) -> Result {
             .iter()
             .filter(|key| !key.revoked)
             .count();
+
         println!(
             "{:<24}{:<12}{:<24}{live}",
             customer.name,
@@ -390,9 +400,11 @@ fn revocations(socket: &SocketArgs, name: &str) -> Result {
             break page.unnamed;
         }
     };
+
     if is_json() {
         return print_json(&serde_json::json!({ "revocations": all, "unnamed": unnamed }));
     }
+
     println!("{name}: {} revoked", all.len());
     if unnamed > 0 {
         println!("  {}", crate::customer_keys::without_names(unnamed));

@@ -55,6 +55,7 @@ pub(super) fn run(command: PolicyCommand) -> Result {
             let show = Op::CustomerShow { name: name.clone() };
             let before: CustomerReport = socket.call(show)?;
             let report: CustomerReport = socket.call(Op::PolicySet { name, policy })?;
+
             let both = before.policy.as_ref().zip(report.policy.as_ref());
             for (key, how) in both.map_or_else(Vec::new, |(old, new)| loosened(old, new)) {
                 let why = match sets(&written, &key) {
@@ -63,6 +64,7 @@ pub(super) fn run(command: PolicyCommand) -> Result {
                 };
                 eprintln!("loosened `{key}`: {how}{why}");
             }
+
             if let Some((old, new)) = both
                 && new.permit_window_days < old.permit_window_days
                 && !sets(&written, "permit_window_days")
@@ -73,18 +75,21 @@ pub(super) fn run(command: PolicyCommand) -> Result {
                     new.permit_window_days.days()
                 );
             }
+
             print(&report)
         }
     }
 }
 
-/// A file that sets nothing would lift every restriction. It is usually what a failed `policy show >FILE` left.
+/// Reads a policy, and refuses a file that sets nothing. That would lift every restriction, and is usually what a
+/// failed `policy show >FILE` left.
 fn read(file: &Path, customer: &str) -> Result<(Policy, toml::Table)> {
     let (policy, config::Source { table: written, .. }) = config::load_with_source(file)?;
     let is_setting = |value: &toml::Value| value.as_table().is_none_or(|table| !table.is_empty());
     if written.values().any(is_setting) {
         return Ok((policy, written));
     }
+
     let what = format!(
         "the policy file {} is empty: expected at least one setting; nothing was changed",
         file.display()
@@ -119,6 +124,7 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
         require_sealed,
         origins,
     } = new;
+
     let raised = |old: u32, new: u32| (new > old).then(|| format!("from {old} to {new}"));
     let suites = suites.iter().filter(|suite| !old.allows_suite(**suite));
     let addresses = match (old.ip_ranges.is_empty(), ip_ranges.is_empty()) {
@@ -131,6 +137,7 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
                 .filter(|range| !range.is_within(&old.ip_ranges)),
         ),
     };
+
     let settings = [
         (
             "operations",
@@ -161,6 +168,7 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
             ),
         ),
     ];
+
     let rates = Operation::ALL.into_iter().flat_map(|operation| {
         let (old, new) = (old.rate(operation), new.rate(operation));
         [
@@ -169,6 +177,7 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
         ]
         .map(|(key, how)| (format!("rates.{operation}.{key}"), how))
     });
+
     let all = settings
         .map(|(key, how)| (key.to_owned(), how))
         .into_iter()

@@ -48,6 +48,7 @@ pub(super) fn run(args: EnrollArgs) -> Result {
             args.pin_file.as_deref(),
         );
     }
+
     let (config, id) = args
         .config
         .zip(args.id)
@@ -55,6 +56,7 @@ pub(super) fn run(args: EnrollArgs) -> Result {
     let dtas = Dtas::of(&config, &args.key)?;
     let mpin_id = MpinId::new(&id).map_err(|error| Error::new(Exit::Failed, error))?;
     let pin = pin::choose(args.pin_file.as_deref(), None)?;
+
     let mpin_id = mpin_id.as_str().as_bytes().to_vec();
     let identity = Identity::of_mpin_id(&mpin_id);
     let (share, suite) = dtas.client_share(&identity)?;
@@ -62,6 +64,7 @@ pub(super) fn run(args: EnrollArgs) -> Result {
     let token = Token::extract(share, &point, &pin)
         .map_err(|error| Error::new(Exit::Failed, error).remedy_is("another PIN"))?;
     DeviceFile::new(mpin_id, suite, token).write(&args.device)?;
+
     println!("enrolled {id} in {}", args.device.display());
     println!("identity {identity}, suite {suite}");
     println!("The file holds only the token; logging in also needs the PIN.");

@@ -38,10 +38,12 @@ impl<'a> Dtas<'a> {
         let from = PermitDate::from_day_number(day.number())
             .ok_or_else(|| Error::new(Exit::Failed, "this machine's clock is out of range"))?;
         let days = DayRange { from, days: 1 };
+
         let asked = self
             .client
             .time_permits(&identities, days, self.key.which(), Source::All);
         let issued = wait_naming(&self.client, asked)?.map_err(failure::client)?;
+
         let permit = issued.share.into_iter().next();
         permit
             .map(|permit| permit.permit)

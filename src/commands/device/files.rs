@@ -70,16 +70,19 @@ impl DeviceFile {
             let (path, found) = (path.to_owned(), stored.version);
             return Err(FileError::Version { path, found });
         }
+
         let suite = stored.suite.parse();
         let suite = suite.map_err(|source| FileError::Suite {
             path: path.to_owned(),
             source,
         })?;
+
         let token = unhex(path, "token", &stored.token)?;
         let token = Token::from_compressed(&token).map_err(|source| FileError::Point {
             path: path.to_owned(),
             source,
         })?;
+
         Ok(Self {
             mpin_id: unhex(path, "mpin_id", &stored.mpin_id)?.to_vec(),
             suite,

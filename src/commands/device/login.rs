@@ -54,12 +54,14 @@ pub(super) fn run(args: LoginArgs) -> Result {
             args.new_pin_file.as_deref(),
         );
     };
+
     let file = DeviceFile::read(&args.device)?;
     let day = Day::from_unix_seconds(unix_seconds());
     let permit = match &args.config {
         Some(config) => Some(Dtas::of(config, &args.key)?.time_permit(&file.identity(), day)?),
         None => None,
     };
+
     let pin = pin::read(args.pin_file.as_deref())?;
     let identity = file.identity();
     let factors = Factors {
@@ -73,6 +75,7 @@ pub(super) fn run(args: LoginArgs) -> Result {
         None => Device::without_permit(&factors),
     }
     .map_err(|error| Error::new(Exit::Failed, error))?;
+
     match log_in(server, &device, file.mpin_id())? {
         Login::Accepted => {
             println!("accepted");
@@ -92,6 +95,7 @@ pub(super) fn log_in(
     let stream =
         TcpStream::connect(server).map_err(|source| SessionError::Connect { server, source })?;
     let mut lines = Lines::new(stream).map_err(LineError::from)?;
+
     let login = device.begin().map_err(DeviceError::from)?;
     lines.send(&Hello {
         version: VERSION,
@@ -99,16 +103,19 @@ pub(super) fn log_in(
         day: device.claim().day().map(Day::number),
         u: hex::encode(login.u().to_compressed()),
     })?;
+
     let (y, with_proof) = match receive(&mut lines)? {
         Reply::Challenge { y } => (challenge(&y)?, false),
         Reply::ChallengeWithProof { y } => (challenge(&y)?, true),
         _ => return Err(SessionError::Unexpected),
     };
+
     let proof = with_proof.then(|| hex::encode(login.proof(&y.to_be_bytes()).to_bytes()));
     lines.send(&Answer {
         v: hex::encode(login.respond(&y)?.to_compressed()),
         proof,
     })?;
+
     match receive(&mut lines)? {
         Reply::Accepted => Ok(Login::Accepted),
         Reply::BadPin => Ok(Login::BadPin),

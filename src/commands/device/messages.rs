@@ -106,6 +106,7 @@ impl Lines {
         (&mut self.stream)
             .take(MAX_LINE)
             .read_until(b'\n', &mut line)?;
+
         match line.last() {
             None => Err(LineError::Closed),
             Some(b'\n') => Ok(serde_json::from_slice(&line)?),

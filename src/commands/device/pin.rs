@@ -70,6 +70,7 @@ fn chosen(file: Option<&Path>, digits: Option<usize>) -> Result<Zeroizing<String
         || prompt(&format!("New PIN ({wanted} digits): ")),
         from_file,
     )?;
+
     parse(&first)?;
     if digits.is_some_and(|digits| digits != first.len()) {
         return Err(Error::new(
@@ -77,6 +78,7 @@ fn chosen(file: Option<&Path>, digits: Option<usize>) -> Result<Zeroizing<String
             format!("this service requires a PIN of {wanted} digits"),
         ));
     }
+
     if file.is_none() && *first != *prompt("Repeat the PIN: ")? {
         return Err(Error::new(Exit::Failed, "the two PINs do not match"));
     }

@@ -42,6 +42,7 @@ pub(super) fn run(args: ServerArgs) -> Result {
         );
         return Err(Error::new(Exit::Usage, message).remedy_is("--listen 127.0.0.1:0"));
     }
+
     let policy = match args.require_permit {
         true => PermitPolicy::Required,
         false => PermitPolicy::NotRequired,
@@ -50,6 +51,7 @@ pub(super) fn run(args: ServerArgs) -> Result {
     if let Err(error) = base::files::check_secret(&args.server_share) {
         cli_support::console::print_complaint("warning: ", &error.to_string());
     }
+
     let listener =
         TcpListener::bind(args.listen).map_err(|error| Error::new(Exit::Failed, error))?;
     let address = listener
@@ -58,6 +60,7 @@ pub(super) fn run(args: ServerArgs) -> Result {
     let mut server = TestServer::new(share, policy, args.suite);
     server.require_proof = args.require_proof;
     say(format_args!("listening on {address}"));
+
     for stream in listener.incoming() {
         let outcome = stream.map_err(LineError::from).map_err(Refusal::from);
         match outcome.and_then(|stream| server.serve(stream)) {
@@ -109,12 +112,14 @@ impl TestServer {
         if hello.version != VERSION {
             return Err(Refusal::Version(hello.version));
         }
+
         let mpin_id = hex::decode(&hello.mpin_id).map_err(|_| Refusal::Hex("mpin_id"))?;
         let identity = Identity::of_mpin_id(&mpin_id);
         let claim: Claim = match hello.day {
             Some(day) => Claim::with_permit(self.suite, &identity, Day::new(day)),
             None => Claim::without_permit(self.suite, &identity),
         };
+
         let today = Day::from_unix_seconds(unix_seconds());
         let pending = self.verifier.open(&claim, today, point("u", &hello.u)?)?;
         let y = pending.challenge().to_be_bytes();
@@ -122,12 +127,14 @@ impl TestServer {
             true => Reply::ChallengeWithProof { y: hex::encode(y) },
             false => Reply::Challenge { y: hex::encode(y) },
         })?;
+
         let answer: Answer = lines.receive()?;
         match &answer.proof {
             Some(text) => pending.check_proof(&proof(text).ok_or(LoginError::BadProof)?, &y)?,
             None if self.require_proof => return Err(LoginError::ProofRequired.into()),
             None => {}
         }
+
         let outcome = self.verifier.finish(pending, &point("v", &answer.v)?);
         lines.send(match outcome {
             Login::Accepted => &Reply::Accepted,

@@ -58,6 +58,7 @@ pub(super) fn enrol(
         origin,
         agent: Agent::new(ca_file)?,
     };
+
     let invited: Invited = portal.call("invitation", &Code { code: code.clone() })?;
     if invited.no_shares {
         return Err(
@@ -65,8 +66,9 @@ pub(super) fn enrol(
                 .remedy_is("again later, with the same invitation"),
         );
     }
+
     if pin_file.is_none() {
-        // The file may be a mail with somebody else's link in it.
+        // The file may be an email with somebody else's link in it.
         eprintln!(
             "This device enrols as {} at {}.",
             invited.name.escape_debug(),
@@ -74,6 +76,7 @@ pub(super) fn enrol(
         );
     }
     let pin = pin::choose(pin_file, Some(invited.pin_digits as usize))?;
+
     let label = invited
         .label
         .unwrap_or_else(|| out.file_stem().unwrap_or_default().display().to_string());
@@ -89,6 +92,7 @@ pub(super) fn enrol(
     )?;
     stored.create(out)?;
     portal.prove(&stored, &pin, Purpose::SignIn { request: None })?;
+
     println!(
         "enrolled {} in {}",
         invited.name.escape_debug(),
@@ -116,6 +120,7 @@ pub(super) fn log_in(
         origin: stored.portal.clone(),
         agent: Agent::new(stored.ca_file.as_deref())?,
     };
+
     let request = application.map(|url| portal.request_of(url)).transpose()?;
     if pin_file.is_none() {
         eprintln!(
@@ -123,15 +128,18 @@ pub(super) fn log_in(
             portal.describe(request.as_deref())?
         );
     }
+
     let pins = pin::Pins::read(pin_file, new_pin_file)?;
     let accepted = portal.sign_in((stored, file), &pins, request)?;
     println!("accepted");
+
     if accepted.wrong > 0 {
         println!("wrong PINs since the last login: {}", accepted.wrong);
     }
     for device in &accepted.new_devices {
         println!("new device: {:?}", device.label);
     }
+
     let Some(onward) = accepted.onward else {
         return Ok(());
     };
@@ -145,6 +153,7 @@ pub(super) fn log_in(
                 .map_err(failed)?,
         ),
     )??;
+
     println!(
         "{}",
         String::from_utf8_lossy(page.body()).replace(|c: char| c.is_control() && c != '\n', "")
@@ -189,6 +198,7 @@ impl Portal {
         let key = EcdsaKeyPair::generate(&P256).map_err(failed)?;
         let device = DeviceName::new(user, key.public_key().as_ref().to_vec());
         let recipient = PrivateKey::derive(&Zeroizing::new(login::random().0));
+
         let shares: Shares = self.call(
             "enrol",
             &Enrol {
@@ -201,6 +211,7 @@ impl Portal {
         )?;
         let enrolled = page::token(&recipient, &shares, &device.identity(), pin)
             .map_err(|error| Error::new(Exit::Refused, error))?;
+
         let stored = Stored {
             version: Version1,
             portal: self.origin.clone(),
@@ -212,7 +223,8 @@ impl Portal {
         Ok((stored, enrolled))
     }
 
-    /// After a rotation it first moves to the new key. The successor waits in `FILE.next` until it has logged in.
+    /// Signs in. After a key rotation, the device first moves to the new key. Its successor waits in `FILE.next` until
+    /// it has signed in.
     fn sign_in(
         &mut self,
         (stored, file): (Stored, &Path),
@@ -226,6 +238,7 @@ impl Portal {
         let moving: Moving = self.call("key", &stored.device).unwrap_or_default();
         let mut pin = pins.present()?;
         let mut wrong = 0;
+
         if moving.no_shares {
             eprintln!("warning: it moves to the new key another time: a D-TA is not available");
             return self.prove(&stored, &pin, purpose);
@@ -270,6 +283,7 @@ impl Portal {
             std::fs::rename(&next, file).map_err(failed)?;
             println!("moved to the new key");
         }
+
         accepted.wrong += wrong;
         Ok(accepted)
     }
@@ -281,10 +295,12 @@ impl Portal {
             Token::from_compressed(&bytes(&stored.token)).map_err(failed)?,
             stored.device.identity(),
         );
+
         let permit: Option<Permit> = self.call("permit", &stored.device)?;
         let device = page::device(&identity, &token, pin, permit).map_err(failed)?;
         let pass = device.begin().map_err(failed)?;
         let u = Hex(pass.u().to_compressed());
+
         let Begun {
             login,
             y,
@@ -298,6 +314,7 @@ impl Portal {
                 u,
             },
         )?;
+
         let proof = takes_proof.then(|| Hex(pass.proof(login.as_bytes()).to_bytes()));
         let v = Hex(pass
             .respond(&Challenge::from_be_bytes(&y.0).map_err(failed)?)
@@ -309,6 +326,7 @@ impl Portal {
                 signed_text(&login, &identity, &u, &y, &v).as_bytes(),
             )
             .map_err(failed)?;
+
         self.call(
             "finish",
             &Finish {
@@ -342,6 +360,7 @@ impl Portal {
         let Some(request) = request else {
             return Ok(format!("at {}", self.origin));
         };
+
         let context: Value = self.call("context", &json!({ "request": request }))?;
         let application = context["asked"]["application"].as_str();
         let application =
@@ -364,6 +383,7 @@ impl Portal {
             "application/json",
             serde_json::to_vec(body).map_err(failed)?,
         ))??;
+
         let Ok(refusal) = serde_json::from_slice(reply.body()) else {
             return serde_json::from_slice(reply.body()).map_err(|_| {
                 failed(format!(
@@ -373,6 +393,7 @@ impl Portal {
                 ))
             });
         };
+
         let (exit, remedy) = match refusal {
             Refusal::Unavailable | Refusal::TooMany | Refusal::Expired => {
                 (Exit::Failed, Some("again in a minute"))
@@ -387,7 +408,7 @@ impl Portal {
     }
 }
 
-/// The file may be the whole mail.
+/// Reads the portal's address and the invitation code from a file, which may be the whole email.
 fn read_invitation(file: &Path) -> Result<(Origin, Secret)> {
     if file.to_string_lossy().contains("code=") {
         return Err(Error::new(
@@ -396,6 +417,7 @@ fn read_invitation(file: &Path) -> Result<(Origin, Secret)> {
         )
         .remedy_is("put the URL in a file, and pass the file name"));
     }
+
     let text = files::read_text(file, LONGEST_FILE)?;
     let found = text
         .split(|c: char| c.is_whitespace() || "<>\"".contains(c))
@@ -406,6 +428,7 @@ fn read_invitation(file: &Path) -> Result<(Origin, Secret)> {
                 Secret(after_hash(&url, "code")?),
             ))
         });
+
     found.ok_or_else(|| {
         Error::new(
             Exit::Refused,

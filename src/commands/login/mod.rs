@@ -1,4 +1,4 @@
-//! `dta login`: beside the guided set-up, what an operator does after a restore, an alarm or a break-in.
+//! `dta login`: the guided set-up, and what an operator does after a restore, an alarm or a compromise.
 
 pub(super) mod report;
 pub(super) mod verifier_client;
@@ -211,6 +211,7 @@ fn check_page(origin: &Origin, mut agent: Agent) -> Result {
     if differing.is_empty() {
         return Ok(());
     }
+
     Err(Error::new(
         Exit::Refused,
         format!("these differ: {}", differing.join(" ")),
@@ -230,12 +231,13 @@ fn now_or(
     }
 }
 
-/// Only what it has shown is acknowledged, whatever the verifier finds meanwhile.
+/// Acknowledges only the findings that it has shown, whatever the verifier finds meanwhile.
 fn acknowledge(common: &Common, yes: bool) -> Result {
     let status: login_server::verifier::Status = ask(&common.config()?, &Order::Status)?;
     let mut findings = status.logs.unwrap_or_default().findings;
     let forgotten = install::forgotten_customers(&common.path()?, &findings)?;
     findings.unsuspended.extend(forgotten.iter().cloned());
+
     output::print(&findings, |findings| {
         print!("{}", report::unknown_requests(findings))
     })?;
@@ -251,6 +253,7 @@ fn acknowledge(common: &Common, yes: bool) -> Result {
         eprintln!("there is no unknown request to acknowledge");
         return Ok(());
     }
+
     if !yes {
         CONSENT.check()?;
         if !std::io::stdout().is_terminal() {
@@ -262,6 +265,7 @@ fn acknowledge(common: &Common, yes: bool) -> Result {
                 base::error::refused("the warning stays").remedy_is(summary::HAVE_IT_SUSPENDED)
             );
         }
+
         let has_requests = findings.open() > 0 || findings.cannot_tell_at.is_some();
         if has_requests
             && !console::ask_yes(
@@ -276,14 +280,16 @@ fn acknowledge(common: &Common, yes: bool) -> Result {
     if !forgotten.is_empty() {
         ask::<()>(&config, &Order::AwaitSuspension(forgotten))?;
     }
+
     let after: verifier::Status = ask(&config, &Order::Acknowledge(findings.found))?;
-    // A verifier of 0.6.0 has ended both warnings by now, and does not know the second order.
+    // A verifier of 0.6.0 has ended both warnings by now, and does not know the second request.
     if after
         .logs
         .is_some_and(|logs| !logs.findings.unsuspended.is_empty())
     {
         ask::<()>(&config, &Order::ConfirmSuspension(findings.unsuspended))?;
     }
+
     eprintln!("acknowledged");
     Ok(())
 }

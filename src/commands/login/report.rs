@@ -57,6 +57,7 @@ pub(crate) fn changes(before: &Owner, after: &Owner) {
     } else if changes.is_empty() {
         eprintln!("nothing has changed");
     }
+
     changes
         .iter()
         .for_each(|change| eprintln!("changed {change}"));
@@ -76,6 +77,7 @@ pub(crate) fn owner(
     for other in shares_address_with {
         eprintln!("warning: {}", shared_address(&user.name, other));
     }
+
     let state = match (user.is_disabled(), user.is_unlisted()) {
         (false, _) => "",
         (true, false) => " (disabled)",
@@ -94,6 +96,7 @@ pub(crate) fn owner(
     for (what, text) in [("name", &user.display_name()), ("id", &user.stable_id)] {
         text.iter().for_each(|text| println!("  {what:<7} {text}"));
     }
+
     for device in devices {
         println!("  device  {}", line(device));
         println!(
@@ -108,6 +111,7 @@ pub(crate) fn owner(
             "          last used {}",
             moment(device.last_login.unwrap_or_default())
         );
+
         if device.old_key && device.state == State::Active {
             let outlook = if device.cannot_move {
                 ", and cannot move: revoke it, and invite its owner"
@@ -165,6 +169,7 @@ pub(crate) fn cleaned(owners: &[Owner], dry_run: bool) {
             );
         }
     }
+
     println!(
         "{} {}",
         counted(owners.len(), "device"),
@@ -176,11 +181,12 @@ pub(crate) fn cleaned(owners: &[Owner], dry_run: bool) {
     );
 }
 
-/// Only the URL goes to standard output.
+/// Prints the invitations. Only the URL goes to standard output.
 pub(crate) fn invitation(outcome: &Outcome, qr: bool) {
     for warning in &outcome.changes.warnings {
         eprintln!("warning: {warning}");
     }
+
     for one in &outcome.invitations {
         let (name, until) = (&one.name, moment(one.expires));
         let Some(url) = &one.url else {
@@ -190,6 +196,7 @@ pub(crate) fn invitation(outcome: &Outcome, qr: bool) {
             );
             continue;
         };
+
         eprintln!("Give this only to {name}. It enrols one device, until {until}.");
         println!("{}", url.0);
         if let (true, Ok(code)) = (qr, QrCode::new(&url.0)) {
@@ -207,7 +214,7 @@ pub(crate) fn invitation(outcome: &Outcome, qr: bool) {
     }
 }
 
-/// How a list was read. A column with a slip in its title must not be dropped without a word.
+/// Prints how a list was read. A column with a mistyped title must not be dropped silently.
 pub(crate) fn columns(list: &Roster, in_full: bool) {
     if in_full {
         let used = list
@@ -224,7 +231,7 @@ pub(crate) fn columns(list: &Roster, in_full: bool) {
     }
 }
 
-/// Prints the invitations that were not mailed to standard output, as CSV.
+/// Prints the result of an import. The invitations that were not emailed go to standard output, as CSV.
 pub(crate) fn import(
     Outcome {
         changes,
@@ -241,12 +248,14 @@ pub(crate) fn import(
             ])
         })
         .collect();
+
     if !by_hand.is_empty() {
         println!("name,email,invitation");
     }
     for row in &by_hand {
         println!("{}", row.map(crate::csv::quoted).join(","));
     }
+
     for line in &changes.details {
         eprintln!("{line}");
     }
@@ -262,6 +271,7 @@ pub(crate) fn import(
     ] {
         lines.iter().for_each(|line| eprintln!("{what}: {line}"));
     }
+
     eprintln!(
         "{} added, {} changed, {} disabled; {} invited, {} of them by mail",
         changes.added.len(),
@@ -317,6 +327,7 @@ pub(crate) fn status(
         counts.locked,
         counted(counts.owed, "revocation")
     );
+
     if let Some(permits) = summary::permits(status) {
         println!("permits   {permits}");
     }
@@ -329,6 +340,7 @@ pub(crate) fn status(
             counts.logouts
         );
     }
+
     if counts.devices_to_move > 0 || counts.move_until.is_some() {
         let outlook = counts.move_until.map_or_else(
             || "they need an invitation".to_owned(),
@@ -340,6 +352,7 @@ pub(crate) fn status(
             counted(counts.users_to_move, "user")
         );
     }
+
     if let Some(last) = &counts.last_import {
         let state = import_trouble(last).unwrap_or_else(|| format!("done at {}", moment(last.at)));
         let cause = String::from_iter(last.failure.iter().map(|why| format!(": {why}")));
@@ -354,12 +367,14 @@ pub(crate) fn status(
             counts.waiting_for.join(", ")
         );
     }
+
     if let Some(spare) = spare {
         println!("group     {}", room(*spare));
     }
     if *lacks_lists == Some(true) {
         println!("lists     {FEW_LISTS}");
     }
+
     for (name, trouble) in dtas {
         let state = trouble.as_deref().unwrap_or("answers");
         let unnamed = state.strip_prefix(&format!("D-TA {name}"));
@@ -369,6 +384,7 @@ pub(crate) fn status(
             println!("          try: {remedy}");
         }
     }
+
     if let Some(logs) = logs {
         print!("{}", unknown_requests(&logs.findings));
         if logs.findings.open() > 0 {
@@ -384,9 +400,11 @@ pub(crate) fn status(
             .iter()
             .for_each(|spot| println!("warning   {spot}"));
     }
+
     if !unapplied.is_empty() {
         println!("warning   {}", not_in_force(unapplied));
     }
+
     let Some(cluster) = cluster else { return };
     println!(
         "database  PostgreSQL; {}",
@@ -401,6 +419,7 @@ pub(crate) fn status(
             moment(one.seen_at)
         );
     }
+
     if !cluster.agrees() {
         println!("warning   {VERIFIERS_DIFFER}");
     }
@@ -421,6 +440,7 @@ fn steps_after_an_alarm(accounts: &[Account]) {
         .map(|(machine, _)| machine.len() + 1)
         .max()
         .unwrap_or(0);
+
     for (machine, command) in commands {
         println!("            {:<width$} {command}", format!("{machine}#"));
     }
@@ -449,6 +469,7 @@ pub(crate) fn verdict(status: &Status) -> base::Result {
         crew.filter(|one| one.reason.is_none())
             .map(|one| &*one.name),
     );
+
     let what = match (&status.cluster, &serving[..]) {
         (None, _) => "nobody can log in".to_owned(),
         (Some(_), []) => "nobody can log in at this machine".to_owned(),
@@ -457,6 +478,7 @@ pub(crate) fn verdict(status: &Status) -> base::Result {
             serving.join(", ")
         ),
     };
+
     Err(match reason == KEEPS_OUT {
         true => failed(format!("{what}: {OTHER_KEY}")).remedy_is(OTHER_KEY_REMEDY),
         false => failed(what).remedy_is("run `dta doctor` to see what to do"),

@@ -45,7 +45,7 @@ impl Common {
         Self { site, config }
     }
 
-    /// The `verifier.toml` that takes the place of a site: that of the flag, or that of the variable.
+    /// The `verifier.toml` that the flag or the variable names instead of an instance.
     pub(crate) fn by_path(&self) -> Option<PathBuf> {
         let variable = std::env::var_os("DTA_LOGIN_CONFIG").filter(|_| !self.site.is_given());
         self.config.clone().or(variable.map(PathBuf::from))
@@ -67,7 +67,7 @@ impl Common {
         Ok(Config::read(&self.path()?)?)
     }
 
-    /// About those of these groups that no user has.
+    /// Warnings about those of these groups that no user has.
     pub(crate) fn doubts(&self, groups: &[String]) -> Doubts {
         match groups {
             [] => Doubts(Vec::new()),
@@ -80,12 +80,12 @@ impl Common {
         self.doubts_by(&Order::CheckSettings(app.map(str::to_owned)))
     }
 
-    /// After a change that may have shut out the last one. An operator may have to, so it is not refused.
+    /// Warns if a change has locked out the last administrator. An operator may have to do that, so it is not refused.
     pub(crate) fn check_administrators(&self) {
         self.doubts_by(&Order::CheckAdministrators).warn();
     }
 
-    /// A verifier that is stopped, or of an earlier release, has none.
+    /// Asks the verifier for warnings. One that is stopped, or of an earlier release, gives none.
     fn doubts_by(&self, order: &Order) -> Doubts {
         let asked = self.config().and_then(|config| ask(&config, order));
         Doubts(asked.unwrap_or_default())

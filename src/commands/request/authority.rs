@@ -34,6 +34,7 @@ pub(super) fn run(args: &KeyArgs) -> Result {
             .iter()
             .map(|dta| (dta.name.clone(), dta.customer.clone(), dta.authority)),
     );
+
     login_server::web::use_proxy_beside(args.target.config());
     let client = &Client::new(config).map_err(failure::client)?;
     let (mut survey, mut proofs) = wait(async {
@@ -48,11 +49,13 @@ pub(super) fn run(args: &KeyArgs) -> Result {
         Ok((survey, BTreeMap::from_iter(proofs)))
     })?
     .map_err(failure::client)?;
+
     let needs = survey.usual_needs();
     let (spare, mut absent) = (
         survey.spare(&needs),
         BTreeMap::from_iter(std::mem::take(&mut survey.absent)),
     );
+
     let (mut reports, mut findings, mut text) = (Vec::new(), Vec::new(), String::new());
     for (dta, customer, authority) in &called {
         let mut finding = absent.remove(dta).map(failure::client);
@@ -64,6 +67,7 @@ pub(super) fn run(args: &KeyArgs) -> Result {
             );
             let hindrance = client.group().and_then(|_| survey.hindrance(offer, &needs));
             finding = report.finding(customer.as_deref(), client.group().is_some(), hindrance);
+
             match proofs.remove(dta) {
                 Some(Err(error)) => finding = Some(failure::client(error)),
                 Some(Ok(unproved)) => report.unproved = unproved.filter(Unproved::is_overdue),
@@ -72,11 +76,13 @@ pub(super) fn run(args: &KeyArgs) -> Result {
             text += &report.describe();
             reports.push(report);
         }
+
         if let Some(error) = finding {
             text += &format!("{dta}: FAILS: {}\n", causes(&error));
             findings.push((dta, error));
         }
     }
+
     if let Some((group, spare)) = client.group().zip(spare) {
         let room = match spare {
             0.. => format!("{spare} more may be away"),
@@ -88,6 +94,7 @@ pub(super) fn run(args: &KeyArgs) -> Result {
             group.parties()
         );
     }
+
     if is_json() {
         let failed: Vec<_> = findings
             .iter()
@@ -101,6 +108,7 @@ pub(super) fn run(args: &KeyArgs) -> Result {
     } else {
         print!("{text}");
     }
+
     findings
         .into_iter()
         .next()
@@ -160,6 +168,7 @@ impl Report {
             },
             part: offer.parts.iter().any(|part| part.key == key.key),
         };
+
         Report {
             dta: offer.dta.clone(),
             name: offer.name.clone(),
@@ -178,7 +187,7 @@ impl Report {
         }
     }
 
-    /// What is wrong, if anything. `hindrance` is why a member does not serve.
+    /// What is wrong with this D-TA, if anything.
     fn finding(
         &self,
         configured: Option<&str>,
@@ -187,6 +196,7 @@ impl Report {
     ) -> Option<Error> {
         let Self { dta, customer, .. } = self;
         let pinned = || self.keys.iter().filter(|key| key.pin == Pin::Same);
+
         let (error, remedy) = if self.keys.iter().any(|key| key.pin == Pin::Differs) {
             (
                 format!("D-TA {dta} holds a key that differs from the pinned one"),
@@ -217,6 +227,7 @@ impl Report {
                 format!("write customer = \"{customer}\" into its [[dta]] table"),
             )
         };
+
         Some(Error::new(Exit::Refused, error).remedy_is(remedy))
     }
 
@@ -232,6 +243,7 @@ impl Report {
             roles.join(", "),
             self.permit_days,
         );
+
         let side = if self.clock_difference < 0 {
             "behind"
         } else {
@@ -241,6 +253,7 @@ impl Report {
             "  clock        yours is {} s {side} the D-TA's\n",
             self.clock_difference.unsigned_abs()
         );
+
         if let Some(unproved) = &self.unproved {
             text += &format!("  WARNING      {}\n", super::unproved(&self.dta, unproved));
         }

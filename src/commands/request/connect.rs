@@ -1,4 +1,4 @@
-//! Makes the client of a command, and decides where its requests are noted.
+//! Builds a command's client, and decides where it records its requests.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
@@ -21,6 +21,7 @@ pub(crate) fn connect(config: Config, path: &Path) -> Result<Client> {
         Some(login) => Box::new(login),
         None => Box::new(NoteFiles::of(&config.seen_dir)),
     };
+
     let client = Client::new(config).map_err(failure::client)?;
     client.keep_notes_in(Arc::new(Warning(book, Once::new())));
 
@@ -41,7 +42,7 @@ pub(super) fn login_of(customer: &Path) -> Option<ThroughVerifier> {
     candidates.find_map(|path| ThroughVerifier::of(&path, customer))
 }
 
-/// A command ends before a note that has failed could be tried again, so it says what will follow.
+/// Warns once if a note cannot be written, because the command ends before it could retry.
 struct Warning(Box<dyn Notebook>, Once);
 
 impl Notebook for Warning {

@@ -13,7 +13,7 @@ use wire::ProblemType;
 /// The longest wait that an unsigned reply can ask for, in seconds. The crate `client` has the same limit.
 const LONGEST_UNSIGNED: u32 = 10;
 
-/// The members of `error` by which a program decides.
+/// The members of the JSON object `error` by which a program decides what to do.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Facts {
     dta: Option<String>,
@@ -25,7 +25,7 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// The facts of the failed call that caused an error. An error without such a cause has none.
+    /// The details of the failed call that caused an error. An error without such a cause has none.
     pub(super) fn of(error: &Error) -> Self {
         if let Some(known) = error.downcast_ref::<WithFacts>() {
             return known.facts.clone();
@@ -36,6 +36,7 @@ impl Facts {
         if let Some(cause) = error.source().and_then(|it| it.downcast_ref::<Error>()) {
             return Self::of(cause);
         }
+
         Self {
             problem: (error.exit() == Exit::Sealed).then_some(ProblemType::Sealed.name()),
             ..Self::default()
@@ -84,6 +85,7 @@ impl Facts {
             | DtaError::Cut { .. } => true,
             _ => false,
         };
+
         Self {
             retry,
             ..Self::default()
@@ -94,6 +96,7 @@ impl Facts {
         let needs_people = matches!(kind, ProblemType::Sealed | ProblemType::HsmUnavailable);
         let retry = kind == ProblemType::RateLimited || (kind.is_failure() && !needs_people);
         let longest = if signed { u32::MAX } else { LONGEST_UNSIGNED };
+
         Self {
             dta: None,
             problem: Some(kind.name()),
@@ -103,7 +106,7 @@ impl Facts {
         }
     }
 
-    /// Attaches the facts to an error whose message replaces that of the call. People see no difference.
+    /// Attaches the details to an error whose message replaces that of the call. People see no difference.
     pub(super) fn attach(self, shown: Error) -> Error {
         let exit = shown.exit();
         let remedy = shown.remedy().map(str::to_owned);

@@ -26,6 +26,7 @@ pub(super) fn run(args: &NewIdentityArgs) -> Result {
     if let Some(path) = &args.out {
         files::create(path, format!("{hex}\n").as_bytes(), Privacy::Secret)?;
     }
+
     if is_json() {
         return print_json(&serde_json::json!({ "identity": identity, "mpin_id": hex }));
     }
@@ -71,6 +72,7 @@ fn from_mpin_id(text: &str) -> Result<IdentityHex> {
         Error::new(Exit::Usage, "--mpin-id-hex: expected hexadecimal digits")
             .remedy_is("the mpin_id that `dta request new-identity` printed")
     })?;
+
     let identity = mpin::Identity::of_mpin_id(&bytes);
     Ok(IdentityHex::from_bytes(*identity.as_bytes()))
 }

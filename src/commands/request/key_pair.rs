@@ -28,6 +28,7 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
     }
     files::refuse_existing(&args.out)?;
     files::refuse_existing(&public_path)?;
+
     let failed = |error: wire::keys::KeyError| {
         let remedy = error.remedy();
         Error::new(Exit::Failed, error).with_remedy(remedy)
@@ -35,11 +36,13 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
     let key = SigningKey::generate(args.algorithm).map_err(failed)?;
     let private = key.to_pem().map_err(failed)?;
     files::create(&args.out, private.as_bytes(), Privacy::Secret)?;
+
     let public = key.verifying_key().to_pem();
     files::create(&public_path, public.as_bytes(), Privacy::Public).inspect_err(|_| {
         // Half a key pair is useless. The private key was just created, so nobody depends on it.
         let _ = std::fs::remove_file(&args.out);
     })?;
+
     let keyid = key.verifying_key().keyid();
     if is_json() {
         return print_json(&serde_json::json!({
@@ -49,6 +52,7 @@ pub(super) fn run(args: &NewKeyArgs) -> Result {
             "public_key": public_path,
         }));
     }
+
     println!("private key  {}", args.out.display());
     println!("public key   {}", public_path.display());
     println!("keyid        {keyid}");

@@ -1,4 +1,4 @@
-//! `dta machine`: the passes that `dta tunnel` shows.
+//! `dta machine`: issues, renews and revokes the passes by which `dta tunnel` authenticates machines.
 //!
 //! A folder has one file for each machine. It holds nothing secret: a pass minus its permit is the client share anyway.
 
@@ -85,11 +85,11 @@ enum Command {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Machine {
-    /// One for each key that it has had, the current one last.
+    /// One identity for each key that the machine has had, the current one last.
     identities: Vec<IdentityHex>,
-    /// So many of the first are revoked.
+    /// How many of the first identities are revoked.
     revoked: usize,
-    /// `None` once it is revoked.
+    /// `None` once the machine is revoked.
     current: Option<Current>,
 }
 
@@ -126,12 +126,14 @@ struct Terms {
     may_fetch_public: bool,
 }
 
-/// Names the members of a group that do not serve this need. Fails if a D-TA has this customer for people.
+/// Asks the D-TAs what the signing key may do, and names the members of a group that do not grant this role. Fails if a
+/// D-TA has this customer for people, not for machines.
 async fn terms(client: &Client, need: Role) -> Result<Terms> {
     let survey = client
         .survey(Source::All, &[need], Wait::Briefly)
         .await
         .map_err(failure::client)?;
+
     if let Some(offer) = survey
         .offers
         .iter()
@@ -140,11 +142,13 @@ async fn terms(client: &Client, need: Role) -> Result<Terms> {
         return Err(refused(format!("at D-TA {}, this customer's id does not end in {CUSTOMER_SUFFIX}", offer.dta))
             .remedy_is("machines need a customer of their own: their server share is public, and one of people would give away PINs"));
     }
+
     if client.group().is_some() {
         for (_, why) in survey.odd_ones(&[need]) {
             console::print_complaint("note: ", &why);
         }
     }
+
     let survey = survey.answered().map_err(failure::client)?;
     let serves_public = |offer| survey.hindrance(offer, &[Role::ServerShare]).is_none();
     Ok(Terms {
@@ -204,10 +208,12 @@ fn write_pass(
         last_day,
         point: mpin::pass::Pass::new(&share, &permit.permit).to_compressed(),
     };
+
     let (path, text) = (&pass_file(out, &pass.name), format!("{pass}\n"));
     if std::fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());
     }
+
     let identity = Identity::from_bytes(*permit.identity.as_bytes());
     if public.is_some_and(|public| !pass.is_genuine(&identity, public)) {
         return Err(damaged(&pass.name));
@@ -222,6 +228,7 @@ impl MachineCommand {
             return Err(usage(format!("{} is not an Ed25519 key", file.display()))
                 .remedy_is("make one on the machine with `dta request new-key`"));
         }
+
         let identity = IdentityHex::from_bytes(*name.identity(&public).as_bytes());
         let mut machine = self.read(name)?.unwrap_or_default();
         if machine
@@ -233,6 +240,7 @@ impl MachineCommand {
             return Err(conflict(format!("this key of {name} is revoked"))
                 .remedy_is("make a new key on the machine"));
         }
+
         let issued = of_the_suite(
             wait_naming(
                 client,
@@ -240,6 +248,7 @@ impl MachineCommand {
             )?
             .map_err(failure::client)?,
         )?;
+
         machine.identities.retain(|earlier| *earlier != identity);
         machine.identities.push(identity);
         machine.current = Some(Current {
@@ -247,6 +256,7 @@ impl MachineCommand {
             commitment: issued.commitment.to_string(),
         });
         self.write(name, &machine)?;
+
         tell(
             &json!({ "name": name.as_str(), "identity": identity, "keyid": public.keyid() }),
             &format!("added {name}; `dta machine renew` writes its pass"),
@@ -257,6 +267,7 @@ impl MachineCommand {
     fn fetch_public(&self, client: &Client, key: &KeyChoice) -> Result<ServerShare> {
         let fetched = wait_naming(client, client.server_share(key.which(), Source::All))?;
         let public = of_the_suite(fetched.map_err(failure::client)?)?.share;
+
         let text = format!("{}\n", hex::encode(*public.to_compressed()));
         let kept = files::make_directories(&self.dir).and_then(|()| {
             files::replace(&self.dir.join(PUBLIC), text.as_bytes(), Privacy::Public)
@@ -278,18 +289,22 @@ impl MachineCommand {
                 )
                 .remedy_is("ask the operators for a `permit_window_days` of 2 or more")
             })?;
-        // Not for the owner alone: a web server or a tunnel reads it.
+
+        // The directory is not private, because a web server or a tunnel reads it.
         std::fs::create_dir_all(out).map_err(|error| {
             failed(format!("cannot make {}: {error}", out.display())).remedy_is("check --out")
         })?;
+
         let (mut waiting, mut troubles) = self.gather(out)?;
         let public = self.checking_key(client, terms, key, &waiting);
         let (identities, mut renewed) = (Vec::from_iter(waiting.keys().copied()), 0);
         let mut is_unchecked = false;
+
         let fetching = async {
             if identities.is_empty() {
                 return Ok(());
             }
+
             let day = DayRange {
                 from: last_day,
                 days: 1,
@@ -302,6 +317,7 @@ impl MachineCommand {
                 let issued = of_the_suite(issued)?;
                 let public = (public.as_ref()).filter(|key| key.verify(&issued.commitment).is_ok());
                 is_unchecked |= public.is_none();
+
                 for permit in &issued.share.permits {
                     for (name, current) in waiting.remove(&permit.identity).unwrap_or_default() {
                         if current.commitment != issued.commitment.to_string() {
@@ -320,6 +336,7 @@ impl MachineCommand {
             Ok::<_, base::Error>(())
         };
         wait_naming(client, fetching)??;
+
         let unchecked = "the passes were not checked; run `dta machine public` with this --dir";
         match self.dir.join(PUBLIC) {
             _ if !is_unchecked => {}
@@ -330,6 +347,7 @@ impl MachineCommand {
             // An earlier release kept no such file.
             _ => console::print_complaint("note: ", unchecked),
         }
+
         let mut revoked = Vec::from_iter(waiting.values().flatten().map(|(name, _)| name.as_str()));
         revoked.sort_unstable();
         for name in &revoked {
@@ -338,11 +356,13 @@ impl MachineCommand {
                 &format!("a D-TA has revoked {name}, so it gets no pass"),
             );
         }
+
         let summary = json!({ "renewed": renewed, "last_day": last_day, "revoked": revoked, "failed": troubles });
         tell(
             &summary,
             &format!("passes until {last_day} in {}: {renewed}", out.display()),
         )?;
+
         troubles
             .is_empty()
             .then_some(())
@@ -364,11 +384,14 @@ impl MachineCommand {
                 Err(error) => troubles.push(base::error::causes(&error)),
             }
         }
-        // Its file may have been renamed or lost. Whoever has removed it on purpose has nothing to mend.
+
+        // The machine's file may have been renamed or lost. This is only a note, because it may have been removed on
+        // purpose.
         for name in passes_in(out).filter(|name| !self.path(name).exists()) {
             let note = format!("{name} has a pass but no file, so it is not renewed");
             console::print_complaint("note: ", &note);
         }
+
         // Without a heading nobody can tell a copy from the original, so each gets a pass.
         for twins in waiting.values().filter(|files| files.len() > 1) {
             let names = Vec::from_iter(twins.iter().map(|(name, _)| name.as_str())).join(" and ");
@@ -376,6 +399,7 @@ impl MachineCommand {
                 "the files of {names} are copies, and only one of their passes works; remove the copies"
             ));
         }
+
         Ok((waiting, troubles))
     }
 
@@ -396,6 +420,7 @@ impl MachineCommand {
                     Commitment::from_compressed(&bytes).is_ok_and(|one| public.verify(&one).is_ok())
                 })
         };
+
         let kept = read_server_share(&self.dir.join(PUBLIC)).ok();
         match terms.may_fetch_public && !kept.as_ref().is_some_and(fits_all) {
             true => self.fetch_public(client, key).ok().or(kept),
@@ -408,9 +433,11 @@ impl MachineCommand {
             usage(format!("{} has no machine {name}", self.dir.display()))
                 .remedy_is("check the name, and --dir")
         })?;
-        // First, so that renewals stop even if a D-TA is away.
+
+        // Write the file first, so that renewals stop even if a D-TA is down.
         (machine.current, machine.revoked) = (None, machine.identities.len());
         self.write(name, &machine)?;
+
         let from = wait(async {
             terms(client, Role::Revoke).await?;
             let mut latest = None;
@@ -428,6 +455,7 @@ impl MachineCommand {
                 "{name} is renewed no more, but not revoked at the D-TAs; run this again"
             ))
         })?;
+
         let day = from.map_or_else(|| "today".to_owned(), |day| day.to_string());
         tell(
             &json!({ "name": name.as_str(), "keys": machine.identities.len(), "in_force_from": from }),
@@ -452,6 +480,7 @@ impl MachineCommand {
                 .map(|entry| Ok(entry?.path()))
                 .collect::<std::io::Result<Vec<_>>>()
         });
+
         let name = |path: &PathBuf| {
             let (stem, extension) = (path.file_stem()?.to_string_lossy(), path.extension()?);
             let misnamed = |why| failed(format!("{} gets no pass: {why}", path.display()));
@@ -461,6 +490,7 @@ impl MachineCommand {
             };
             (extension.eq_ignore_ascii_case(EXTENSION) && !stem.starts_with('.')).then(read)
         };
+
         let mut files = files.map_err(unreadable)?;
         files.sort_unstable();
         Ok(files.iter().filter_map(name).collect())
@@ -482,12 +512,14 @@ impl MachineCommand {
         if !path.exists() {
             return Ok(None);
         }
+
         let text = files::read_text(&path, base::text::LONGEST_FILE)?;
         let heading = text.lines().find_map(|line| line.strip_prefix(HEADING));
         if let Some(other) = heading.map(str::trim).filter(|one| *one != name.as_str()) {
             let problem = format!("{} is the file of {other}", path.display());
             return Err(failed(problem).remedy_is("remove a copy, or give the file its name back"));
         }
+
         let remedy = "restore it from your backup, or remove it and add the machine again; meanwhile `deny` stops a lost machine";
         let machine = server_support::config::load(&path);
         Ok(Some(machine.map_err(|error| {

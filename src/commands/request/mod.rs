@@ -112,6 +112,7 @@ pub(crate) fn run(args: RequestArgs) -> Result {
     if !args.json_errors {
         return dispatch(args.command);
     }
+
     outcome::as_one_object(|| {
         // clap cannot require a global flag that stands before the subcommand.
         if !is_json() {
@@ -212,7 +213,7 @@ pub(crate) fn unproved(dta: &str, Unproved { since, why, .. }: &Unproved) -> bas
     )
 }
 
-/// Waits for a call, and names on standard error each member of a group that it did without.
+/// Waits for a call, and reports on standard error each member of a group that has failed to contribute.
 pub(crate) fn wait_naming<T>(client: &Client, call: impl Future<Output = T>) -> Result<T> {
     wait(async {
         let answer = call.await;

@@ -21,7 +21,7 @@ static HELD: Mutex<Held> = Mutex::new(Held {
 
 struct Held {
     result: Option<Value>,
-    /// The members of a group that a call did without.
+    /// The members of a group that have failed to contribute to a call.
     troubles: Vec<Value>,
 }
 
@@ -71,14 +71,14 @@ pub(super) fn print_json(result: &Value) -> Result {
     Ok(())
 }
 
-/// Records a member of a group that a call did without.
+/// Records a member of a group that has failed to contribute to a call.
 pub(super) fn add_trouble(dta: &str, error: &str) {
     if is_chosen() {
         held().troubles.push(json!({ "dta": dta, "error": error }));
     }
 }
 
-/// The member `troubles`. It is empty without `--json-errors`.
+/// The value of the JSON member "troubles". It is empty without `--json-errors`.
 pub(super) fn troubles() -> Vec<Value> {
     held().troubles.clone()
 }

@@ -81,6 +81,7 @@ fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>) -> Res
     let in_force = group.in_force(&answers);
     let lacking = failures(&answers);
     let (done, error) = split(answers);
+
     if is_json() {
         print_json(
             &json!({ "dtas": objects(&done), "in_force_from": in_force, "lacking": error_objects(&lacking) }),
@@ -96,6 +97,7 @@ fn report_in_group(group: &Group, answers: Vec<Answered<RevocationInfo>>) -> Res
             println!("in force from {day} on");
         }
     }
+
     match error {
         Some(error) if in_force.is_none() => {
             let what = format!(
@@ -137,7 +139,7 @@ fn objects(done: &[(String, RevocationInfo)]) -> Vec<serde_json::Value> {
     done.iter().map(object).collect()
 }
 
-/// Syncs the lists, and hands what happened to `tell`. Fails unless every D-TA now has all that any lists.
+/// Syncs the lists, and passes the results to `on_synced`. Fails unless every D-TA now has all that any lists.
 pub(super) async fn sync(
     client: &Client,
     force: bool,
@@ -149,6 +151,7 @@ pub(super) async fn sync(
         .await
         .map_err(failure::client)?;
     tell(&answers)?;
+
     let (done, error) = split(answers);
     if done.iter().any(|(_, synced)| synced.withheld > 0) {
         let left_out = done
@@ -159,6 +162,7 @@ pub(super) async fn sync(
         return Err(conflict(format!("the lists have more than {MOST_SYNCED} revocations together, so that of {left_out} was not passed on"))
             .remedy_is("one D-TA may be lying: compare the lists with `dta request revocations`; if they are right, pass --force"));
     }
+
     error.map_or(Ok(done), |error| Err(failure::client(error)))
 }
 
@@ -171,6 +175,7 @@ fn tell_synced(answers: &[Answered<Synced>]) -> Result {
         let failed = error_objects(&failures(answers));
         return print_json(&json!({ "dtas": Vec::from_iter(done), "failed": failed }));
     }
+
     for (dta, synced) in done {
         match synced.withheld {
             0 => println!("{dta}: {} added", synced.added),
@@ -190,6 +195,7 @@ pub(super) fn lift(args: &LiftArgs) -> Result {
     let client = args.target.client()?;
     let call = client.lift(&args.identity, args.target.source());
     let mut answers = wait(call)?.map_err(failure::client)?;
+
     // If one D-TA lifted it and another never had it, the identity is now revoked nowhere, as requested.
     if answers.iter().any(|(_, answer)| answer.is_ok()) {
         answers.retain(|(dta, answer)| {
@@ -200,6 +206,7 @@ pub(super) fn lift(args: &LiftArgs) -> Result {
             !absent
         });
     }
+
     let is_partly_lifted = answers.iter().any(|(_, answer)| answer.is_ok());
     let lifted = report(answers, |info| {
         format!("lifted; it was revoked from {} on", info.effective_from)
@@ -222,8 +229,10 @@ pub(super) fn revocations(args: &RevocationsArgs) -> Result {
     if args.sync {
         return wait(sync(&client, args.force, tell_synced))?.map(drop);
     }
+
     let answers = wait(client.revocations(args.target.source()))?.map_err(failure::client)?;
     let (lists, error) = split(answers);
+
     if is_json() {
         let lists = lists.iter().map(|(dta, revocations)| {
             let mut list = json!({ "dta": dta, "revocations": revocations.named });
@@ -249,6 +258,7 @@ pub(super) fn revocations(args: &RevocationsArgs) -> Result {
             }
         }
     }
+
     error.map_or(Ok(()), |error| Err(failure::client(error)))
 }
 
@@ -265,6 +275,7 @@ fn report(
             println!("{dta}  {}", describe(info));
         }
     }
+
     error.map_or(Ok(()), |error| Err(failure::client(error)))
 }
 

@@ -73,6 +73,7 @@ pub(crate) struct TimePermitArgs {
 pub(super) fn client_share(args: &ClientShareArgs) -> Result {
     check(&args.form)?;
     let identity = args.who.identity()?;
+
     let client = args.target.client()?;
     let (which, source) = (args.key.which(), args.target.source());
     let issued: Issued<ClientShare> = match args.ticket.tickets()? {
@@ -83,6 +84,7 @@ pub(super) fn client_share(args: &ClientShareArgs) -> Result {
         None => wait_naming(&client, client.client_share(&identity, which, source))?,
     }
     .map_err(failure::client)?;
+
     let share = hex_of(&issued.share.encode(args.form.encoding));
     show(&args.form, &single(&issued, Some(identity), &share)?)
 }
@@ -105,6 +107,7 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
             .ok_or_else(|| Error::new(Exit::Failed, "the clock is set beyond the year 9999"))?,
         days: args.days,
     };
+
     if let (Some(list), Some(out)) = (&args.from_file, &args.form.out) {
         return list::fetch(&list::Order {
             target: &args.target,
@@ -116,8 +119,10 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
             replace: args.replace,
         });
     }
+
     check(&args.form)?;
     check_identities(&args.identity)?;
+
     let client = args.target.client()?;
     let (which, source) = (args.key.which(), args.target.source());
     let issued = match (args.ticket.tickets()?, &args.identity[..]) {
@@ -135,6 +140,7 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
         )?,
     }
     .map_err(failure::client)?;
+
     show(&args.form, &permits(&issued, &args.form)?)
 }
 
@@ -148,6 +154,7 @@ fn check_identities(identities: &[IdentityHex]) -> Result {
             "--identity: an identity appears twice",
         ));
     }
+
     if identities.len() > MAX_IDENTITIES {
         let error = format!("--identity: at most {MAX_IDENTITIES} at once");
         return Err(Error::new(Exit::Usage, error));
@@ -219,11 +226,13 @@ fn single<T>(
         identity,
         made: made(issued),
     })?;
+
     let mut human = Zeroizing::new(String::with_capacity(share.len() + 512));
     human.push_str("share       ");
     human.push_str(share);
     human.push('\n');
     human.push_str(&describe(issued));
+
     Ok(Shown {
         human,
         raw: line(share),
@@ -238,6 +247,7 @@ fn permits(issued: &Issued<Vec<Permit>>, form: &Form) -> Result<Shown> {
         .map(|permit| hex_of(&permit.permit.encode(form.encoding)))
         .collect();
     let each = || issued.share.iter().zip(&shares);
+
     // Reserve space up front, because a growing string leaves copies behind.
     let length = shares.iter().map(|share| share.len() + 96).sum::<usize>() + 512;
     let mut human = Zeroizing::new(String::with_capacity(length));
@@ -250,6 +260,7 @@ fn permits(issued: &Issued<Vec<Permit>>, form: &Form) -> Result<Shown> {
         raw.push('\n');
     }
     human.push_str(&describe(issued));
+
     let permits = each().map(|(permit, share)| PermitJson {
         identity: permit.identity,
         day: permit.day,

@@ -1,4 +1,4 @@
-//! `dta request sign-key`: a customer vouches for a new key by signing with an existing one. Nothing is sent.
+//! `dta request sign-key`: a customer authorises a new key by signing a request with an existing one. Nothing is sent.
 
 use std::path::PathBuf;
 
@@ -35,12 +35,14 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
         Error::new(Exit::Usage, error).remedy_is("set `key_file` to the signing key's file")
     })?;
     let key = args.wanted.key()?;
+
     let wanted = args.target.dta.as_deref();
     let mut orders = Vec::new();
     for dta in &config.dtas {
         if wanted.is_some_and(|name| name != dta.name) {
             continue;
         }
+
         let customer = args.customer.as_ref().or(dta.customer.as_ref());
         let customer = customer.ok_or_else(|| {
             let error = format!(
@@ -49,17 +51,20 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
             );
             Error::new(Exit::Usage, error).remedy_is("pass the name with --customer")
         })?;
+
         let order = args.wanted.order(&key, dta.authority, customer)?;
         let signed = SignedKeyOrder::sign(order, signer).map_err(|error| {
             let remedy = error.remedy();
             Error::new(Exit::Failed, error).with_remedy(remedy)
         })?;
-        // Parse the order back, so that a bad name is caught here and not by the operators.
+        // Parse the request back, so that a bad name is caught here and not by the operators.
         SignedKeyOrder::parse(signed.to_text().as_bytes())
             .map_err(|error| Error::new(Exit::Usage, error).remedy_is("check --customer"))?;
+
         let file = format!("{}-{}.key-order", plain(&dta.name), key.keyid());
         orders.push((dta.name.clone(), args.out.join(file), signed));
     }
+
     if orders.is_empty() {
         let error = format!(
             "customer.toml has no D-TA named {}",
@@ -70,7 +75,8 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
     for (_, path, _) in &orders {
         files::refuse_existing(path)?;
     }
-    // A login takes a key that it has signed for without a note for a thief's.
+
+    // Without a note, the login service would take this request for an attacker's.
     if let Some(login) = connect::login_of(args.target.config()) {
         for (_, _, SignedKeyOrder { order, keyid, .. }) in &orders {
             let note = Note::of_key_order(order.authority, keyid, Hex(order.hash()));
@@ -82,9 +88,11 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
             }
         }
     }
+
     for (_, path, signed) in &orders {
         files::create(path, signed.to_text().as_bytes(), Privacy::Public)?;
     }
+
     if is_json() {
         let each = orders.iter().map(|(dta, path, signed)| {
             serde_json::json!({ "dta": dta, "file": path, "signed_by": signed.keyid })
@@ -94,6 +102,7 @@ pub(super) fn run(args: &SignKeyArgs) -> Result {
             "orders": each.collect::<Vec<_>>(),
         }));
     }
+
     println!("keyid    {}", key.keyid());
     println!("expires  {}", date(orders[0].2.order.expires));
     for (dta, path, _) in &orders {

@@ -28,10 +28,12 @@ pub(super) fn new_device_key(args: &NewDeviceKeyArgs) -> Result {
     let mut random = Zeroizing::new([0; 32]);
     getrandom::fill(random.as_mut()).map_err(|error| Error::new(Exit::Failed, error))?;
     let key = RecipientKey::derive(&random);
+
     let mut text = Zeroizing::new(String::with_capacity(65));
     text.push_str(&Zeroizing::new(hex::encode(*key.to_bytes())));
     text.push('\n');
     files::create(&args.out, text.as_bytes(), Privacy::Secret)?;
+
     let recipient = key.public();
     if is_json() {
         return print_json(&serde_json::json!({ "file": args.out, "recipient": recipient }));
@@ -70,6 +72,7 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
     if let Some(path) = &args.out {
         files::refuse_existing(path)?;
     }
+
     let order = TicketOrder {
         grant: grant(args)?,
         identity: args.who.identity()?,
@@ -80,12 +83,14 @@ pub(super) fn ticket(args: &TicketArgs) -> Result {
     let tickets = client
         .tickets(&order, args.target.source())
         .map_err(failure::client)?;
+
     if is_json() {
         let each = tickets
             .iter()
             .map(|(dta, ticket)| serde_json::json!({ "dta": dta, "ticket": ticket }));
         return print_json(&serde_json::json!({ "tickets": each.collect::<Vec<_>>() }));
     }
+
     let lines: String = tickets
         .iter()
         .map(|(_, ticket)| format!("{ticket}\n"))

@@ -29,12 +29,14 @@ impl Controller {
         let Some(OpenChange::Hsms(changing)) = &controller.change else {
             unreachable!("it was open a line before");
         };
+
         let comes = changing.comes();
         let is_rescue = controller.dead_spares.contains(&changing.hsm);
         let socket = changing
             .reached
             .as_ref()
             .map(|reached| reached.socket.clone());
+
         let mut taken = changing.order.steps.clone();
         let ready = Ready::<Changing> {
             manifest: changing.signed(),
@@ -44,6 +46,7 @@ impl Controller {
             claimed_login_uid: changing.operator.claimed_login_uid,
         };
         let Committed { papers, logged } = self.commit_change(controller, ready)?;
+
         let chain = controller.state.chain();
         let anchored = logged.and_then(|()| {
             self.shared
@@ -52,6 +55,7 @@ impl Controller {
                 .advance_anchor(&controller.state)?;
             self.shared.checkpointer.cover()
         });
+
         let mut retired = Retired::default();
         let unfinished = match anchored {
             Err(problem) if is_rescue => Some(format!(
@@ -69,6 +73,7 @@ impl Controller {
                 left.reduce(|one, other| format!("{one}; {other}"))
             }
         };
+
         tracing::info!("hsm: done");
         Ok(HsmDone {
             papers: self.with_verifier_key(controller, papers),
@@ -77,7 +82,7 @@ impl Controller {
         })
     }
 
-    /// Adds the log's keys to the papers, because the nodes have changed.
+    /// Adds the log's keys to the ceremony documents, because the nodes have changed.
     pub(super) fn with_verifier_key(
         &self,
         controller: &ControllerState,
@@ -114,9 +119,11 @@ impl Controller {
         let k_hsm = in_use.open_wrap(&controller.state)?;
         let token = self.prove_newcomer(changing, reached, chain)?;
         taken.note(steps::proof(&changing.node.node), now()?);
+
         let context = SealContext::of(chain);
         let another = token.wrap(&changing.hsm, &context, &k_hsm).map_err(hsm)?;
         tracing::info!("hsm: the half of the lock is wrapped");
+
         // Test the wrap by opening it, as every unlock through the new HSM will.
         open_k_hsm(
             token.client(),
@@ -126,6 +133,7 @@ impl Controller {
         )
         .map_err(|error| k_hsm_problem(&error))?;
         taken.note(steps::k_hsm(), now()?);
+
         Ok(wraps.cloned().chain([another]).collect())
     }
 
@@ -140,6 +148,7 @@ impl Controller {
         let change = change.map_err(|error| conflict(&error, error.remedy()))?;
         let mut chain = before.clone();
         chain.append(changing.signed()).map_err(internal)?;
+
         Ok(HsmTranscript::write(HsmRecord {
             plan: &changing.order.plan,
             approved: &changing.order.approved,
@@ -154,20 +163,23 @@ impl Controller {
         }))
     }
 
-    /// Destroys the owed keys on removed HSMs now, without waiting for the next tick. `socket` leads to one of them.
+    /// Destroys the keys that are pending destruction on removed HSMs now, without waiting for the next tick. `socket`
+    /// leads to one of those HSMs.
     pub(super) fn finish_removal(
         &self,
         controller: &mut ControllerState,
         socket: Option<&Path>,
     ) -> Result<HsmFinished, Problem> {
-        // An HSM that is being added back has new keys with the same labels as the owed ones.
+        // An HSM that is being added back has new keys with the same labels as those pending destruction.
         controller.refuse_open_change()?;
         controller.settle_manifest()?;
         let chain = controller.state.chain();
         self.shared.owner.in_use(chain)?;
+
         let mut retired = Retired::default();
         let hsms = self.shared.other_hsms.with(socket);
         self.retire_removed(&hsms, &controller.state, &mut retired);
+
         let left = retired.left_on_removed.iter();
         let left = left.map(|problem| problem.detail().to_owned());
         Ok(HsmFinished {
@@ -177,7 +189,7 @@ impl Controller {
     }
 }
 
-/// Explains why a removed HSM's key is still owed, and what it can open.
+/// Explains why a removed HSM's key is still pending destruction, and what it can open.
 fn still_owed(retired: &Retired) -> Option<String> {
     let left = retired.left_on_removed.iter().map(Problem::detail);
     let left = left.collect::<Vec<_>>();

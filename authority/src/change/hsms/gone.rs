@@ -1,6 +1,6 @@
 //! `dta hsm gone`: gives up an HSM that was unreachable when it was removed and will never return.
 //!
-//! Its seal keys stay owed (due for destruction), and the authority cannot confirm destruction on a burnt or crushed
+//! That HSM's seal keys stay pending destruction, and the authority cannot confirm destruction on a burnt or crushed
 //! HSM. An operator declares it instead. A declaration is not a destruction, so it has its own log event, which records
 //! who made it and where the HSM was looked for.
 //!
@@ -23,12 +23,12 @@ use crate::hsm::proven::Proven;
 use crate::hsm::token::with_remedy;
 
 impl Controller {
-    /// Gives up the seal keys owed on the removed HSM with this serial number, or destroys them if it answers. `socket`
-    /// is one more place to look for it.
+    /// Gives up the seal keys that are pending destruction on the removed HSM with this serial number, or destroys them
+    /// if it answers. `socket` is one more place to look for it.
     ///
     /// # Errors
-    /// If the HSM still belongs to the D-TA, has no owed keys, or may still be there. Also if the HSM in use or the log
-    /// fails.
+    /// If the HSM still belongs to the D-TA, has no keys pending destruction, or may still be there. Also if the HSM in
+    /// use or the log fails.
     pub(super) fn give_up_hsm(
         &self,
         controller: &mut ControllerState,
@@ -39,7 +39,8 @@ impl Controller {
             return self.give_up_spare(controller, member, socket, operator);
         }
 
-        // An HSM added back within the same epoch gets a seal key with the owed key's label.
+        // An HSM added back within the same epoch gets a seal key with the label of the key that is pending
+        // destruction.
         controller.refuse_open_change()?;
         controller.settle_manifest()?;
         let chain = controller.state.chain();
@@ -50,16 +51,19 @@ impl Controller {
             let problem = Problem::new(ProblemType::NotFound, detail);
             return Err(with_remedy(problem, Some(remedy)));
         }
+
         // The HSM in use must agree with the disk, so that a rolled-back disk can neither destroy nor give up keys.
         self.shared.owner.ensure_not_taken(chain)?;
         let hsms = self.shared.other_hsms.with(socket);
         let mut retired = Retired::default();
         self.retire_removed(&hsms, &controller.state, &mut retired);
+
         let left = self.owed_on(serial);
         let mut tried = Vec::new();
         for member in &left {
             tried = hsms.absent(member).map_err(|found| found.problem())?;
         }
+
         let keys: Vec<_> = left
             .iter()
             .map(|member| member.key.key_label.to_string())
@@ -77,6 +81,7 @@ impl Controller {
                 "declared a removed HSM gone"
             );
         }
+
         Ok(HsmGoneReply {
             hsm: serial.to_owned(),
             given_up: keys,
@@ -85,7 +90,8 @@ impl Controller {
         })
     }
 
-    /// Lets the holders remove a spare HSM although the one in use has lost its seal key. The spare's key is then owed.
+    /// Lets the holders remove a spare HSM although the one in use has lost its seal key. The spare's key is then
+    /// pending destruction.
     fn give_up_spare(
         &self,
         controller: &mut ControllerState,
@@ -114,6 +120,7 @@ impl Controller {
             operator,
         })?;
         controller.dead_spares.push(spare.key);
+
         Ok(HsmGoneReply {
             hsm,
             given_up: Vec::new(),

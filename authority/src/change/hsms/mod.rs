@@ -16,8 +16,8 @@
 //! until the commit, because the holders' tools take that signature as proof of the commit.
 //!
 //! Removal commits the transaction first, then destroys the token's keys if it is reachable. Any remaining keys are
-//! owed. To remove the HSM in use, restart with another one first. The removed HSM's wrap still opens what it did
-//! before, so a reshare should follow if anybody has that HSM.
+//! pending destruction. To remove the HSM in use, restart with another one first. The removed HSM's wrap still opens
+//! what it did before, so a reshare should follow if anybody has that HSM.
 
 mod commit;
 mod gone;
@@ -69,7 +69,7 @@ pub(crate) struct Changing {
 struct Reached {
     socket: PathBuf,
     token: TranscriptToken,
-    /// The user id of its process.
+    /// The user id of the process that serves the socket.
     user: u32,
 }
 
@@ -154,6 +154,8 @@ impl Controller {
             }
             _ => {}
         }
+
+        // The remaining operations need an unlocked authority.
         controller.phase.unlocked()?;
         match op {
             Op::HsmOpen {
@@ -170,6 +172,7 @@ impl Controller {
                     self.take_back(controller, &changing);
                     return Err(problem);
                 }
+
                 controller.change = Some(OpenChange::Hsms(Box::new(changing)));
                 tracing::info!("hsm: opened");
                 Ok(reply.into())
@@ -231,6 +234,7 @@ impl Controller {
                 Some("run `dta hsm add --abort`, then start again with the right socket"),
             )
         };
+
         let connection = Pinned::connect(&reached.socket, Timeouts::default()).map_err(hsm)?;
         let serial = connection.client().token_info().map_err(hsm)?.serial;
         if connection.peer() != reached.user || serial != changing.hsm.hsm.as_str() {
@@ -289,6 +293,7 @@ impl Controller {
                 in_use: node == Some(own),
             }
         };
+
         Ok(HsmListReply {
             hsms: manifest.hsm_keys.iter().map(report).collect(),
         })
@@ -299,6 +304,7 @@ fn open(controller: &mut ControllerState) -> Result<&mut Changing, Problem> {
     if let Some(OpenChange::Hsms(changing)) = &mut controller.change {
         return Ok(changing);
     }
+
     let problem = Problem::new(ProblemType::NotFound, "no change of HSMs is open");
     Err(with_remedy(
         problem,
@@ -346,6 +352,7 @@ impl Kind for Changing {
             roots,
             operator: told.operator.into(),
         };
+
         match told.ceremony {
             CeremonyKind::HsmRemove => Event::HsmRemoved(event),
             _ => Event::HsmAdded(event),

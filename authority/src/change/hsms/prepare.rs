@@ -24,7 +24,7 @@ use crate::controller::{Controller, ControllerState, is_root, now};
 use crate::hsm::proven::Proven;
 use crate::hsm::token::{TokenError, with_remedy};
 
-/// A checked order, and the HSM that it is about.
+/// An approved change, and the HSM that it is about.
 struct Checked {
     order: Order<HsmPlan>,
     reached: Option<Reached>,
@@ -60,6 +60,7 @@ impl Controller {
             reached,
             operator,
         };
+
         match checked.order.plan.change {
             PlannedChange::Add => self.prepare_another(controller, checked, connection, &in_use),
             PlannedChange::Remove => self.prepare_less(controller, checked, &in_use),
@@ -77,6 +78,7 @@ impl Controller {
         let state = &controller.state;
         let chain = state.chain();
         let current = chain.current();
+
         let Some((connection, reached)) = connection.zip(checked.reached.as_ref()) else {
             let problem = Problem::new(
                 ProblemType::Malformed,
@@ -109,16 +111,19 @@ impl Controller {
         })?;
         let token_label = name(&found.label)?;
         let key_label = seal_key_label(context.set_id, context.epoch);
+
         let info = client.token_info().map_err(hsm)?;
         let way = Fitness::of(client, &info, Some(checked.order.plan.token.seal))
             .verdict()
             .map_err(hsm)?;
 
-        // Destroy and log its owed keys first: the HSM proves its identity with the node key that is destroyed below.
+        // First destroy and log the HSM's keys that are pending destruction: it proves its identity with the node key
+        // that is destroyed below.
         let hsms = self.shared.other_hsms.with(Some(&reached.socket));
         let mut retired = Retired::default();
         self.retire_removed(&hsms, state, &mut retired);
         self.refuse_unpaid(&serial, client, &retired)?;
+
         // Keys labelled for this D-TA and epoch, but in no manifest, are left over from an earlier attempt.
         for label in [&key_label, &node] {
             token.destroy(label, state)?;
@@ -136,6 +141,7 @@ impl Controller {
             let node_key = manifest_key(&node, &public)?;
             token.write_anchor(chain).map_err(hsm)?;
             tracing::info!("hsm: the new keys are made");
+
             let step = steps::keys(&checked.order.plan, &key.key_label, &node);
             checked.order.note(step)?;
             let mut manifest = succeeding(current)?;
@@ -143,6 +149,7 @@ impl Controller {
             manifest.node_keys.push(node_key.clone());
             self.propose(controller, checked, (manifest, key.clone(), node_key))
         };
+
         made().inspect_err(|_| {
             for label in [&key_label, &node] {
                 if let Err(error) = token.destroy(label, state) {
@@ -152,8 +159,8 @@ impl Controller {
         })
     }
 
-    /// Refuses an HSM that still has owed keys. Adding it replaces its node key, after which it could no longer be
-    /// recognised.
+    /// Refuses an HSM that still has keys pending destruction. Adding it replaces its node key, after which it could no
+    /// longer be recognised.
     fn refuse_unpaid(
         &self,
         serial: &Name,
@@ -170,6 +177,7 @@ impl Controller {
             {
                 continue;
             }
+
             let why = retired.left_on_removed.iter().map(Problem::detail);
             let why = why.collect::<Vec<_>>().join("; ");
             let detail =
@@ -194,11 +202,13 @@ impl Controller {
             let problem = Problem::new(ProblemType::NotFound, format!("there is no HSM {serial}"));
             with_remedy(problem, Some("see `dta hsm list`"))
         })?;
+
         if key.hsm == *in_use.serial() {
             let detail = format!("HSM {serial} is the one in use");
             let remedy = "start the D-TA with another HSM first";
             return Err(conflict(detail, Some(remedy)));
         }
+
         let node = node_on(current, &key.hsm)
             .ok_or_else(|| Problem::new(ProblemType::Internal, "no node belongs to this HSM"))?;
         let mut manifest = succeeding(current)?;
@@ -218,6 +228,7 @@ impl Controller {
         let session = self.session_for(controller, order)?;
         let current = controller.state.chain().current().hash();
         order.note(change::steps::manifest(manifest.hash(), current))?;
+
         let subject = Subject {
             purpose: Purpose::MANIFEST,
             hash: Hex(*manifest.hash().as_bytes()),
@@ -226,6 +237,7 @@ impl Controller {
         };
         // A change of HSMs keeps the set, so these are the current holders.
         let set = manifest.unlock.clone();
+
         let sign = |bytes: &[u8]| self.sign_as_node(bytes);
         let (proposal, node_signature) =
             SignedProposal::sign(manifest, order.plan.hash, &session, sign)?;
@@ -255,6 +267,7 @@ fn reach(socket: PathBuf, order: &mut Order<HsmPlan>) -> Result<(Pinned, Reached
         let remedy = "name the socket of the right `dta hsm`, or correct the plan";
         return Err(conflict(detail, Some(remedy)));
     }
+
     order.note(change::steps::token(&found))?;
 
     let reached = Reached {
@@ -286,6 +299,7 @@ fn not_new(error: TokenError, token: &TranscriptToken) -> Problem {
         TokenError::Log(_) => "checkpoint",
         _ => return error.into(),
     };
+
     let detail = format!(
         "the {what} on HSM {}, token {}, does not match this disk: {error}",
         token.serial, token.label

@@ -23,10 +23,12 @@ impl Controller {
         controller: &mut ControllerState,
     ) -> Result<ReshareDone, Problem> {
         self.settle(controller)?;
+
         // Every HSM must be reachable, so that none misses the destruction of its old key.
         let hsms = self.every_hsm(controller.state.chain())?;
         let resharing = open(controller)?;
         self.log_all(&mut resharing.unlogged)?;
+
         let finished = resharing.reshare.finish(Instant::now());
         let successor = finished.map_err(|error| refusal(&error))?;
         let manifest = successor.chain.manifests().last();
@@ -37,6 +39,7 @@ impl Controller {
             transcript: self.reshare_transcript(resharing, &successor)?,
             claimed_login_uid: None,
         };
+
         let Committed { papers, logged } = self.commit_change(controller, ready)?;
         let retired = match logged {
             Ok(()) => self.leave_the_old_epoch(controller),
@@ -48,12 +51,14 @@ impl Controller {
                 }
             }
         };
+
         let why = retired.left.iter().chain(&retired.left_on_removed);
         let why: Vec<_> = why.map(Problem::detail).collect();
         let unfinished = (!why.is_empty()).then(|| why.join("; "));
         if let Some(why) = &unfinished {
             tracing::warn!(why, "reshared, but an old seal key is not destroyed yet");
         }
+
         Ok(ReshareDone {
             papers,
             destroyed: retired.destroyed,
@@ -69,6 +74,7 @@ impl Controller {
         let order = &resharing.order;
         let mut taken = order.steps.clone();
         taken.note(steps::open_set(&order.plan), now()?);
+
         Ok(ReshareTranscript::write(ReshareRecord {
             plan: &order.plan,
             approved: &order.approved,
@@ -90,6 +96,7 @@ impl Controller {
     ) -> Result<SealingKey, Problem> {
         let context = SealContext::of(&successor.chain);
         let check = &successor.chain.current().check_value;
+
         let open = |wrap: &Wrap| {
             let mut hsms = hsms.iter();
             let behind = hsms.find(|(key, _)| key.hsm == wrap.key.hsm);
@@ -100,6 +107,7 @@ impl Controller {
             open_k_hsm(token.client(), wrap, &context, check).map_err(|error| k_hsm_problem(&error))
         };
         let opened: Vec<_> = wraps.iter().map(open).collect::<Result<_, _>>()?;
+
         // Every HSM's `k_hsm` matches the same check value, so they are all equal.
         let k_hsm = opened.first().expect("a manifest names an HSM");
         let k_quorum = successor.secret.k_quorum(&context.set_id);
@@ -117,6 +125,7 @@ impl Controller {
         {
             tracing::info!("reshare: the token's anchor is at the new epoch");
         }
+
         // Each other HSM is compared and brought up to date before anything on it is destroyed. An unreachable HSM does
         // not hold up the rest.
         let mut retired = self.retire_keys(controller);
@@ -124,6 +133,7 @@ impl Controller {
         if retired.left.is_empty() {
             retired.left.extend(covered.err());
         }
+
         if retired.left.is_empty() {
             tracing::info!("reshare: done");
         }

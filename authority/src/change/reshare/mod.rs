@@ -47,7 +47,7 @@ use crate::registry::backlog::Backlog;
 pub(crate) struct Resharing {
     order: Order<Plan>,
     reshare: Reshare,
-    /// The new shares, sealed to their holders.
+    /// The new shares, encrypted to their holders.
     shares: Vec<String>,
     tokens: Vec<TranscriptToken>,
     /// Accepted answers that are not logged yet.
@@ -83,6 +83,7 @@ impl Resharing {
         let with_key = self.order.plan.holders();
         let with_key =
             with_key.filter(|holder| self.reshare.one_time_key(&holder.sign_key).is_some());
+
         ReshareProgress {
             missing: self.reshare.missing().as_ref().map(Missing::to_string),
             consented: self.reshare.consented().map(reported).collect(),
@@ -116,6 +117,8 @@ impl Controller {
             Op::ResharePapers {} => return controller.last_papers::<Resharing>().map(Answer::from),
             _ => {}
         }
+
+        // The remaining operations need an unlocked authority.
         controller.phase.unlocked()?;
         match op {
             Op::ReshareOpen {
@@ -162,6 +165,7 @@ impl Controller {
             .reshare
             .consent(envelope, signature, Instant::now());
         let taken = consented.map_err(|error| refusal(&error))?;
+
         let event = Event::ReshareConsent {
             session: resharing.id(),
             slot: taken.holder.index.get(),
@@ -170,7 +174,7 @@ impl Controller {
         self.taken(resharing, &taken, event, steps::consent(&taken.holder.name))
     }
 
-    /// Seals a holder's shares to their one-time key. No share leaves before the log names the key.
+    /// Encrypts a holder's shares to their one-time key. No share leaves before the log names the key.
     fn take_key(
         &self,
         controller: &mut ControllerState,
@@ -179,6 +183,7 @@ impl Controller {
         let resharing = open(controller)?;
         let refused = |error| refusal(&error);
         let taken = resharing.reshare.check_key(signed).map_err(refused)?;
+
         self.log_all(&mut resharing.unlogged)?;
         if taken.first {
             let event = Event::ReshareKey {
@@ -189,6 +194,7 @@ impl Controller {
             tracing::info!(event = event.name(), "reshare: a step");
             self.log(event)?;
         }
+
         resharing.reshare.take_key(signed).map_err(refused)?;
         let sealed = resharing.reshare.sealed_shares().map_err(refused)?;
         // The other entries stay as they are: a waived holder's file is compared with its entry.
@@ -197,6 +203,7 @@ impl Controller {
                 *entry = sealed;
             }
         }
+
         Ok(resharing.progress())
     }
 
@@ -208,6 +215,7 @@ impl Controller {
         let resharing = open(controller)?;
         let confirmed = resharing.reshare.confirm(confirmation);
         let taken = confirmed.map_err(|error| refusal(&error))?;
+
         let event = Event::ReshareConfirmed {
             session: resharing.id(),
             slot: taken.holder.index.get(),
@@ -232,6 +240,7 @@ impl Controller {
         let resharing = open(controller)?;
         let confirmed = resharing.reshare.confirm_domain(word);
         let taken = confirmed.map_err(|error| refusal(&error))?;
+
         let event = Event::ReshareConfirmed {
             session: resharing.id(),
             slot: taken.holder.index.get(),
@@ -251,6 +260,7 @@ impl Controller {
         let resharing = open(controller)?;
         let waived = resharing.reshare.waive(waiver);
         let taken = waived.map_err(|error| refusal(&error))?;
+
         let event = Event::ReshareWaiver {
             session: resharing.id(),
             slot: waiver.index.get(),
@@ -274,6 +284,7 @@ impl Controller {
             resharing.order.note(step)?;
             resharing.unlogged.push(event);
         }
+
         self.log_all(&mut resharing.unlogged)?;
         Ok(resharing.progress())
     }
@@ -283,6 +294,7 @@ fn open(controller: &mut ControllerState) -> Result<&mut Resharing, Problem> {
     if let Some(OpenChange::Reshare(resharing)) = &mut controller.change {
         return Ok(resharing);
     }
+
     let problem = Problem::new(ProblemType::NotFound, "no reshare is open");
     let remedy = "open one with `dta ceremony reshare plan.toml --open`";
     Err(with_remedy(problem, Some(remedy)))
@@ -299,6 +311,7 @@ fn refusal(error: &ReshareError) -> Problem {
         }
         _ => ProblemType::ShareRefused,
     };
+
     let problem = with_remedy(Problem::new(kind, error.to_string()), error.remedy());
     match error.verdict() {
         Some(verdict) => problem.with_verdict(verdict),
@@ -348,6 +361,7 @@ impl Kind for Resharing {
             words.all(|word| word.index != holder.index)
         };
         let holders = manifest.unlock.roster().iter();
+
         Event::Reshared {
             session: told.session.to_string(),
             manifest: Hex(*manifest.hash().as_bytes()),

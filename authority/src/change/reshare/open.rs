@@ -31,11 +31,13 @@ impl Controller {
         if let Some(problem) = self.retire_keys(controller).left.pop() {
             return Err(problem);
         }
+
         let opened = self.prepare(controller, order);
         let opened = opened.and_then(|resharing| {
             self.log(opened_event(&resharing, operator))?;
             Ok(resharing)
         });
+
         match opened {
             Ok(resharing) => {
                 let reply = resharing.describe();
@@ -50,7 +52,7 @@ impl Controller {
         }
     }
 
-    /// Deals the set, makes the key, writes the manifest.
+    /// Deals the set, generates a seal key on each HSM, and writes the manifest.
     fn prepare(
         &self,
         controller: &mut ControllerState,
@@ -66,6 +68,7 @@ impl Controller {
             let detail = "the plan names a token that does not belong to this D-TA";
             return Err(Problem::new(ProblemType::Conflict, detail));
         }
+
         let mut tokens = Vec::new();
         for (key, token) in &hsms {
             // A transcript names each HSM as the manifest does, but a replacement device may have another label.
@@ -85,6 +88,7 @@ impl Controller {
             epoch,
         };
         let session = self.session_for(controller, &order)?;
+
         let label = controller.newest_key.insert(seal_key_label(set_id, epoch));
         self.shared.owner.overlook(label.as_str());
         let mut keys = Vec::new();
@@ -93,12 +97,14 @@ impl Controller {
             order.note(steps::seal_key(key.seal.way(), &key.key_label, &key.hsm))?;
             keys.push(key);
         }
+
         let k_hsm = KHsm::random().map_err(internal)?;
         let wrap = |(key, (_, token)): (&HsmKey, &(HsmKey, Proven<'_>))| {
             token.wrap(key, &context, &k_hsm).map_err(hsm)
         };
         let wraps = keys.iter().zip(&hsms).map(wrap).collect::<Result<_, _>>()?;
         order.note(steps::k_hsm())?;
+
         let facts = Facts {
             hsm_keys: keys,
             check_value: k_hsm.check_value(&set_id, epoch),
@@ -107,6 +113,7 @@ impl Controller {
         let reshare = dealing.propose(facts, session, |bytes| self.sign_as_node(bytes))?;
         let (next, current) = (reshare.manifest().hash(), chain.current().hash());
         order.note(change::steps::manifest(next, current))?;
+
         let shares = reshare.sealed_shares().map_err(|error| refusal(&error))?;
         Ok(Resharing {
             order,
@@ -146,6 +153,7 @@ fn make_seal_key(
 ) -> Result<HsmKey, HsmError> {
     token.note_pending(authority, Some(label.clone()))?;
     tracing::info!(hsm = %old.hsm, "reshare: the new seal key is noted");
+
     let seal = SealKey::make(token.client(), label.as_str(), old.seal.way())?;
     tracing::info!(hsm = %old.hsm, "reshare: the new seal key is made");
     Ok(HsmKey {

@@ -34,6 +34,7 @@ pub(crate) fn check(
         args.outbox.json,
     )?;
     request.compare_plan(&text)?;
+
     args.outbox.file.map(files::refuse_existing).transpose()?;
     args.key_file()?;
     Ok(plan)
@@ -48,6 +49,7 @@ pub(crate) fn answer(
 ) -> Result<Value> {
     let memory = SeenFile::of(args.key_file()?, args.seen);
     let (answer, asked) = sign(request, plan, holder, share, &memory, args.turn())?;
+
     let report = json!({ "asked": asked });
     args.outbox.deliver(&answer.to_armour(), report, |file| {
         vec![format!(
@@ -56,8 +58,8 @@ pub(crate) fn answer(
     })
 }
 
-/// A holder's turn, here or elsewhere: checks the request against what the holder has seen, shows it, and signs it. Also
-/// returns what was asked, for `--json`.
+/// A holder's turn, local or remote: checks the request against the holder's checkpoint file, shows it, and signs it.
+/// Also returns what was asked, for `--json`.
 pub(super) fn sign(
     request: &ChangeRequest,
     plan: &HsmPlan,

@@ -197,6 +197,7 @@ impl ChangeArgs {
             return Err(Error::new(Exit::Usage, "--hsm-socket is needed")
                 .remedy_is("name the socket of the `dta hsm` that serves the new token"));
         }
+
         let approvals = approved.approvals().to_vec();
         Ok(Op::HsmOpen {
             plan: text.to_owned(),
@@ -212,6 +213,7 @@ fn list(args: &ListArgs) -> Result {
     if is_json() {
         return print_json(&reply);
     }
+
     for hsm in &reply.hsms {
         let used = if hsm.in_use { "  in use" } else { "" };
         println!("{}  {}{used}", hsm.serial, hsm.label);
@@ -342,6 +344,7 @@ pub(crate) fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
     for line in header(request, progress.session.left) {
         println!("{line}");
     }
+
     let set = &request.chain.current().unlock;
     println!("of the {} current holders:", set.threshold());
     let word = |holder: &Holder| match spoke(&progress.signed, holder) {
@@ -351,6 +354,7 @@ pub(crate) fn say_progress(request: &ChangeRequest, progress: &HsmProgress) {
     for line in roster(set, word) {
         println!("{line}");
     }
+
     match progress.missing_in_words() {
         Some(missing) => print_wrapped("", &missing),
         None => println!("nobody is missing: finish with the same command and --commit --out DIR"),

@@ -45,19 +45,22 @@ pub(super) fn run(args: &GoneArgs) -> Result {
         let remedy = "type its serial number when asked, or pass it a second time with --yes";
         return Err(Error::new(Exit::Refused, message).remedy_is(remedy));
     }
+
     let socket = args.hsm_socket.as_ref();
     let reply: HsmGoneReply = args.socket.call(Op::HsmGone {
         serial: args.serial.clone(),
         socket: socket.map(|socket| socket.display().to_string()),
     })?;
+
     if !reply.given_up.is_empty() {
         urge_a_reshare();
     }
     if is_json() {
         return print_json(&reply);
     }
+
     say_destroyed(&reply.destroyed);
-    // Only a spare that is not removed yet has no owed key.
+    // Only a spare that is not removed yet has no key pending destruction.
     if reply.given_up.is_empty() && reply.destroyed.is_empty() {
         let next = format!(
             "remove HSM {} with `dta hsm remove`, and reshare at once. Until then, do not restart or lock, and keep \
@@ -66,6 +69,7 @@ pub(super) fn run(args: &GoneArgs) -> Result {
         );
         print_wrapped("Next: ", &next);
     }
+
     for key in &reply.given_up {
         let line = format!(
             "HSM {} is declared gone. Nobody could confirm that its seal key {key} was destroyed. Destroy every copy \
@@ -74,6 +78,7 @@ pub(super) fn run(args: &GoneArgs) -> Result {
         );
         print_wrapped("", &line);
     }
+
     if !reply.given_up.is_empty() {
         match reply.tried.is_empty() {
             true => println!("The authority did not look for it: no socket was named."),
@@ -91,6 +96,7 @@ fn ask(serial: &str) -> Result<Option<String>> {
     if !console::can_ask() {
         return Ok(None);
     }
+
     console::print_complaint(
         "",
         &format!(
@@ -98,6 +104,7 @@ fn ask(serial: &str) -> Result<Option<String>> {
              an old copy of the disk with M shares from that time."
         ),
     );
+
     let typed = console::ask(
         "Type its serial number to declare it gone: ",
         Needed::CONSENT,

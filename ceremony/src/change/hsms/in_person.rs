@@ -33,18 +33,22 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
     let (plan, text) = change.plan()?;
     let turn = args.given().turn(Echo::Nowhere);
     let asks = turn == Turn::AtTerminal;
+
     let start = Start::find(change, &text, || {
         args.opening(&plan, &text, asks.then_some(A_DAY))
     })?;
     let is_new = start.progress().is_none();
+
     let chain = manifest_chain(&args.socket)?;
     plan.check_against(chain.current())?;
     PaperKind::Hsms.refuse_existing(out, &chain)?;
+
     // With `--json`, the screens appear only when prompting, separately from the result.
     let shows = !is_json() || asks;
     if shows {
         print_notices(&plan.notices());
     }
+
     let (named, need) = (
         args.holder_keys.len(),
         chain.current().unlock.threshold().m(),
@@ -61,6 +65,7 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
             "pass --holder-key for each of M current holders; for remote holders, use --open first";
         return Err(Error::new(Exit::Usage, message).remedy_is(remedy));
     }
+
     make_directory(out)?;
     let open = start.open(change, &text)?;
     let expected = if arrivals.is_some() {
@@ -68,6 +73,7 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
     } else {
         open.progress.missing.into()
     };
+
     let mut ceremony = Ceremony {
         change,
         plan: &plan,
@@ -78,6 +84,7 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
         key_files: Vec::new(),
         steps: StepPrinter::new(steps::sequence(&plan, expected).len(), shows),
     };
+
     ceremony.perform(arrivals).inspect_err(|_| {
         // After a commit nothing is open.
         if !is_new {
@@ -102,7 +109,8 @@ struct Ceremony<'a> {
 }
 
 impl Ceremony<'_> {
-    /// Without `arrivals`, it calls the holders to the keyboard.
+    /// Collects the signatures, and commits once none is missing. Without `arrivals`, calls the holders to the
+    /// keyboard.
     fn perform(&mut self, arrivals: Option<Arrivals<'_>>) -> Result {
         let request = self.request;
         self.steps.done(steps::opened(self.plan));
@@ -110,6 +118,7 @@ impl Ceremony<'_> {
         if self.turn != Turn::AtTerminal && !is_json() {
             screens::print(&hsms::describe(&examine(request.candidate(self.plan))?));
         }
+
         let (signed, stays_open) = (self.progress.signed.clone(), !self.is_new);
         let sign = |key_file: &Path, key: &HolderSecrets| self.sign(key_file, key);
         match arrivals {
@@ -119,6 +128,7 @@ impl Ceremony<'_> {
                 signers::call((set, &signed), ("the change of HSMs", stays_open), sign)?;
             }
         }
+
         if self.key_files.is_empty() {
             let error = Error::new(Exit::Usage, "nobody present can sign this change");
             return Err(error.remedy_is("pass --holder-key for a current holder"));
@@ -126,6 +136,7 @@ impl Ceremony<'_> {
         if self.progress.missing > 0 {
             return self.leave_open(&self.progress);
         }
+
         self.steps.done(steps::commit());
         let key_files: Vec<&Path> = self.key_files.iter().map(PathBuf::as_path).collect();
         commit(self.change, request, &key_files)
@@ -134,6 +145,7 @@ impl Ceremony<'_> {
     fn sign(&mut self, key_file: &Path, key: &HolderSecrets) -> Result {
         let memory = SeenFile::of(key_file, None);
         let (answer, _) = answer::sign(self.request, self.plan, key, None, &memory, self.turn)?;
+
         self.progress = give(self.change.socket(), &answer)?;
         self.key_files.push(key_file.to_owned());
         self.steps.done(steps::signature(key.name()));

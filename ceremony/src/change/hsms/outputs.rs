@@ -1,4 +1,4 @@
-//! The papers of a finished change of HSMs: the manifest, `authority.vkey` and the transcript.
+//! The documents of a finished change of HSMs: the manifest, `authority.vkey` and the transcript.
 
 use std::path::Path;
 
@@ -16,17 +16,19 @@ use crate::change::outputs::remember;
 use crate::cli::backup::say_to_back_up;
 use crate::terminal::screens;
 
-/// Checks that the papers can be written, has the authority commit, verifies its reply, and writes the papers. Records
-/// the new manifest for every holder key present, so that those holders refuse the previous one from now on.
+/// Checks that the documents can be written, has the authority commit, verifies its reply, and writes the documents.
+/// Records the new manifest for every holder key present, so that those holders refuse the previous one from now on.
 pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&Path]) -> Result {
     let completion = Completion::prepare(change, request)?;
     let done = completion.commit()?;
     remember(keys.iter().copied(), &done.chain)?;
     let files = completion.write(&done)?;
+
     let (hash, done) = (done.chain.current().hash(), done.reply);
     if change.change == PlannedChange::Remove && done.unfinished.is_some() {
         urge_a_reshare();
     }
+
     let transcript = &done.papers.transcript;
     if is_json() {
         return print_json(&json!({
@@ -37,6 +39,7 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
             "files": files,
         }));
     }
+
     say_destroyed(&done.destroyed);
     println!("Files:");
     for path in files {
@@ -45,6 +48,7 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
     if let Some(why) = &done.unfinished {
         print_wrapped("note: ", &format!("not everything is done: {why}."));
     }
+
     say_to_back_up("restoring an earlier backup would undo this change.");
     screens::read_out([
         ("manifest  ", hash.as_bytes()),
@@ -78,6 +82,7 @@ pub(super) fn finish(args: &ChangeArgs) -> Result {
     let finished: HsmFinished = args.socket.call(Op::HsmFinish {
         socket: socket.map(|socket| socket.display().to_string()),
     })?;
+
     if is_json() {
         print_json(&finished)?;
     } else {

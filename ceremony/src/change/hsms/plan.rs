@@ -39,6 +39,7 @@ pub struct PlanArgs {
 pub(super) fn run(args: &PlanArgs) -> Result {
     let chain = manifest_chain(&args.socket)?;
     let current = chain.current();
+
     let (change, token) = match (&args.remove, &args.hsm_socket) {
         (Some(serial), _) => {
             let mut keys = current.hsm_keys.iter();
@@ -63,6 +64,7 @@ pub(super) fn run(args: &PlanArgs) -> Result {
         }
         (None, None) => return Err(Error::new(Exit::Usage, "--hsm-socket is needed")),
     };
+
     let text = hsm_template(HsmTemplate {
         authority: &current.authority,
         succeeds: &current.hash(),
@@ -74,6 +76,7 @@ pub(super) fn run(args: &PlanArgs) -> Result {
         let remedy = error.remedy();
         Error::new(Exit::Usage, error).with_remedy(remedy)
     })?;
+
     print!("{text}");
     Ok(())
 }

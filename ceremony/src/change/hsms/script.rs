@@ -24,6 +24,7 @@ impl Script {
             PlannedChange::Add => "Script for adding an HSM",
             PlannedChange::Remove => "Script for removing an HSM",
         };
+
         let sections = sections(plan, in_force);
         Ok(Self::about(
             (title, &plan.authority),
@@ -57,6 +58,7 @@ fn roles(plan: &HsmPlan, in_force: &Manifest) -> Section {
             PlannedChange::Remove => "fewer",
         }
     );
+
     let mut around = whoever_comes("holder", &in_force.unlock);
     around.extend(approvers(plan.approval.as_ref()));
     parts::roles(told, around)
@@ -77,6 +79,7 @@ fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
             plan.token.serial
         )),
     ];
+
     let others = in_force.hsm_keys.iter();
     let others = others.filter(|key| key.hsm.as_str() != plan.token.serial);
     own.extend(others.map(|key| {
@@ -85,6 +88,7 @@ fn materials(plan: &HsmPlan, in_force: &Manifest) -> Section {
             key.token_label, key.hsm
         ))
     }));
+
     own.extend([
         to_do("each holder: your own key file, your passphrase"),
         to_do("the plan file, whose hash is on the first page; pens, and a copy of this script for each witness"),
@@ -106,6 +110,7 @@ fn before(plan: &HsmPlan) -> Section {
         )),
     ];
     entries.extend(parts::before(plan.approval.as_ref(), plan.notices()));
+
     Section {
         title: "Before the change",
         entries,
@@ -119,6 +124,7 @@ fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
         plan.change,
         approval_flags(plan.approval.as_ref())
     ))];
+
     // The holders' steps follow the first one.
     let turn = |number: usize| {
         (1..=m).contains(&number).then(|| {
@@ -128,6 +134,7 @@ fn steps(plan: &HsmPlan, in_force: &Manifest) -> Section {
             ))
         })
     };
+
     let sequence = steps::sequence(plan, m).into_iter().enumerate();
     entries.extend(numbered(sequence.map(|(at, step)| (turn(at), step.line))));
     Section {
@@ -143,6 +150,7 @@ fn after(plan: &HsmPlan) -> Section {
         "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml \
          --vkey authority.vkey, with every manifest from the first onwards",
     ));
+
     entries.extend(match plan.change {
         PlannedChange::Add => [
             to_do("before the new HSM is used, every customer has the more_node_keys line from dta customer show"),
@@ -156,6 +164,7 @@ fn after(plan: &HsmPlan) -> Section {
     entries.push(to_do(
         "every witness has a copy of the new manifest, authority.vkey and the transcript",
     ));
+
     Section {
         title: "Afterwards",
         entries,
@@ -175,6 +184,7 @@ fn exceptions(plan: &HsmPlan) -> Section {
                 .to_owned(),
         ),
     };
+
     parts::exceptions([
         own,
         parts::holder_elsewhere(

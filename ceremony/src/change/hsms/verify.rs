@@ -30,18 +30,21 @@ pub struct HsmPapers<'a> {
 /// Verifies the documents of an HSM change.
 ///
 /// # Errors
-/// [`Misfit`]: the first thing that does not fit.
+/// [`Misfit`]: the first mismatch.
 pub fn verify_hsms(papers: HsmPapers<'_>) -> Result<Proven, Misfit> {
     let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
     if transcript.ceremony != plan.change.into() {
         return Err(Misfit::OtherCeremony);
     }
+
     let change = find_change(&transcript.manifest_hash, papers.chain)?;
     let node = signed_by_node(papers.transcript, change.before)?;
     let hsm = change_between(change.after, change.before)?;
+
     check_manifests(transcript, papers.chain, change.before, hsm)?;
     check_plan(transcript, plan, hsm)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
+
     let old = &change.before.unlock;
     let signers = change.signatures.iter();
     let signers = signers.filter_map(|signature| old.holder(signature.index));
@@ -54,10 +57,12 @@ pub fn verify_hsms(papers: HsmPapers<'_>) -> Result<Proven, Misfit> {
         "the manifest",
         &signers.map(named).collect::<Vec<_>>().join(", "),
     )?;
+
     let reached = transcript.token.is_some();
     let expected = steps::names(plan, reached, transcript.signed.len());
     check_steps(&transcript.steps, &expected)?;
     check_verifier(papers.verifier, papers.chain.authority_id(), node)?;
+
     Ok(Proven(proven(&papers, node, hsm, approvals)))
 }
 
@@ -81,6 +86,7 @@ fn check_manifests(
         the,
         &described(change.key()),
     )?;
+
     let described = |node: &NodeKey| format!("{} {}", node.node, hex::encode(node.public_key()));
     same(
         "hsm_node",
@@ -88,6 +94,7 @@ fn check_manifests(
         the,
         &described(change.node()),
     )?;
+
     let Some(token) = &transcript.token else {
         return Ok(());
     };
@@ -106,6 +113,7 @@ fn check_plan(
     same("plan", &transcript.plan, the, &plan.hash.0)?;
     same("authority", &transcript.authority, the, &plan.authority)?;
     same("predecessor", &transcript.predecessor, the, &plan.succeeds)?;
+
     match change.differs_from(plan) {
         None => Ok(()),
         Some(field) => Err(Misfit::Field {
@@ -130,6 +138,7 @@ fn proven(
         PlannedChange::Remove => "was removed",
     };
     let key = change.key();
+
     let mut proven = vec![
         format!(
             "{} manifests of {} form a chain from genesis, and this one is signed by {}",
@@ -154,6 +163,7 @@ fn proven(
         ),
         approvals,
     ];
+
     proven.push(match &transcript.token {
         Some(token) => format!(
             "the HSM was token {}, serial {}, firmware {}",
@@ -167,6 +177,7 @@ fn proven(
             key.key_label
         ));
     }
+
     proven.push(format!(
         "it records every step of such a change, {} in all, run by {}",
         transcript.steps.len(),

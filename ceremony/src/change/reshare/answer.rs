@@ -30,6 +30,7 @@ pub(crate) fn run(args: &Answering<'_>, request: &ChangeRequest) -> Result {
     let _quiet = args.asks().then(Quiet::begin);
     let checked = Checked::of(args, request)?;
     args.key_file()?;
+
     let present = Gathered::gather(&args.given)?;
     let share = match &present.shares[..] {
         [] => None,
@@ -39,12 +40,14 @@ pub(crate) fn run(args: &Answering<'_>, request: &ChangeRequest) -> Result {
             return Err(Error::new(Exit::Usage, message));
         }
     };
+
     checked
         .answer(args, request, &present.keys[0].1, share)
         .map(drop)
 }
 
-/// The plan that a request and its holder agree on, and how the new copies are to be made.
+/// Answers a reshare request. It holds the plan that the request and the holder agree on, and the options for the new
+/// copies.
 pub(crate) struct Checked {
     plan: Plan,
     copies: NewCopies,
@@ -57,6 +60,7 @@ impl Checked {
         let plan = file.plan(args.outbox.json)?;
         request.compare_plan(&file.text)?;
         args.outbox.file.map(files::refuse_existing).transpose()?;
+
         // If the answer goes to standard output, nothing else may.
         if args.outbox.file.is_none() {
             console::stand_aside();
@@ -82,11 +86,13 @@ impl Checked {
         let memory = SeenFile::of(args.key_file()?, args.seen);
         let seen = memory.load()?;
         let vetted = vet(request, holder, share, &seen, screens::wall_clock())?;
+
         let proposed = Proposed {
             request,
             plan: &plan,
             reviewed: &examine(request.candidate(&plan))?,
         };
+
         let unheard = proposed.part_of(vetted, args.waived)?;
         let mut part = hear(unheard, args.turn(), args.heard)?;
         if part.brings_key {
@@ -95,11 +101,13 @@ impl Checked {
         if part.is_empty() {
             return Err(has_no_part(holder));
         }
+
         let agreed = args.turn().take(holder, &part)?;
         if args.asks() {
             choose_pins(&agreed, &mut copies)?;
         }
         let one_time_key = part.brings_key.then(|| agreed.one_time_key()).transpose()?;
+
         let mut files = Vec::new();
         let read_back = take_shares(
             &agreed,
@@ -109,8 +117,10 @@ impl Checked {
             &copies,
             &mut files,
         )?;
+
         let mut answer = agreed.answer(&read_back)?;
         answer.one_time_key = one_time_key;
+
         let in_force = &request.chain.current().unlock;
         let holds_one = in_force.holder_by_key(&holder.public().sign_key).is_some();
         let asked = answering::asked(&part.recognised);
@@ -140,6 +150,7 @@ fn deliver(
     if again {
         report["answer_again"] = json!(true);
     }
+
     outbox.deliver(&answer.to_armour(), report, |answer| {
         let mut lines: Vec<_> = files.iter().map(|file| keep_it(file)).collect();
         lines.push(format!("Wrote {answer}; send it to the operator over any channel."));

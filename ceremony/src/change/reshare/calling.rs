@@ -22,11 +22,13 @@ impl Ceremony<'_> {
         let chain = &self.proposed.request.chain;
         let set = &chain.current().unlock;
         let need = usize::from(set.threshold().m());
+
         while self.progress.consented.len() < need {
             let number = self.progress.consented.len() + 1;
             self.keyboard.call(&format!(
                 "Old share {number} of the {need} needed. A current holder, please."
             ))?;
+
             let fits = |key: &HolderKey| {
                 let holder = set.holder_by_key(key);
                 holder.is_some_and(|holder| !spoke(&self.progress.consented, holder))
@@ -36,6 +38,7 @@ impl Ceremony<'_> {
                 None if self.opened == Opened::Before => break,
                 None => continue,
             };
+
             self.keyboard.take();
             if let Some(share) = ask_share(&key, &mut Collector::new(chain))? {
                 forgive_no(&key, self.give_turn(&key_file, &key, Some(&share)))?;
@@ -53,6 +56,7 @@ impl Ceremony<'_> {
             if has_confirmed(&self.progress, kind, name) {
                 continue;
             }
+
             self.keyboard.call(&format!(
                 "The next new {}share is for {name}. It is {name}'s turn.",
                 of_set(kind)
@@ -60,11 +64,13 @@ impl Ceremony<'_> {
             if self.opened == Opened::Here {
                 screens::offer_later();
             }
+
             let wrong = format!("the plan names a different key for {name}");
             if let Some((key_file, key)) = self.ask_key(|key| *key == planned.sign_key, &wrong)? {
                 self.keyboard.take();
                 forgive_no(&key, self.give_turn(&key_file, &key, None))?;
             }
+
             if self.opened == Opened::Here {
                 waiting.push_back((kind, planned));
             }
@@ -96,6 +102,7 @@ fn ask_share(
         if answer.is_empty() {
             return Ok(None);
         }
+
         if let Some(share) = screens::forgive(prompts::open_answer(&answer, key))? {
             let judgement = Judgement::of(collector, key, &share);
             if judgement.is_accepted() {

@@ -212,6 +212,7 @@ impl Change for ReshareArgs {
             return Err(Error::new(Exit::Refused, message)
                 .remedy_is("send the holder the request for the open reshare"));
         }
+
         Ok(submit::submit(&self.socket, &answer)?.unwrap_or(open.progress))
     }
 
@@ -226,6 +227,7 @@ impl Change for ReshareArgs {
             Some(_) => Vec::new(),
             None => submit::keep_waived(self.out()?, &open.request, &open.progress)?,
         };
+
         let done = completion.commit()?;
         files.extend(completion.write(&done)?);
         submit::announce(&open.request, &done, &files)

@@ -56,6 +56,7 @@ impl Failed<'_> {
                 eprintln!("{}", ReshareArgs::ABORTED);
             }
         }
+
         let in_force = self.in_force();
         // A commit that reported failure may turn out to be complete at the next start.
         let certain = gone || !self.commit_was_asked;
@@ -66,6 +67,7 @@ impl Failed<'_> {
                 print_complaint("left: ", &path.display().to_string());
             }
         }
+
         match gone {
             true => self.not_open(in_force),
             false => error,
@@ -99,6 +101,7 @@ impl Failed<'_> {
             };
             print_complaint(word, &path.display().to_string());
         }
+
         if let Some(directory) = self.directory {
             // This fails harmlessly if the directory contains anything else.
             let _ = fs::remove_dir(directory);
@@ -130,6 +133,7 @@ impl Failed<'_> {
                 "keep both the old and the new shares; `dta status` shows the current epoch",
             ),
         };
+
         Error::new(exit, message).remedy_is(remedy)
     }
 }

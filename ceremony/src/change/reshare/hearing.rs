@@ -1,4 +1,5 @@
-//! A consenting holder gives the words of the people whose keys are not in force: at the terminal, or with `--heard`.
+//! A consenting holder confirms the fingerprint of each person whose key is not yet in force: at the terminal, or with
+//! `--heard`.
 
 use base::Result;
 use cli_support::console::{self, Needed};
@@ -14,13 +15,14 @@ const WORDS: Needed = Needed {
     instead: "pass --heard NAME=WORDS for each, as read out by that person; if you do not know somebody, do not answer",
 };
 
-/// Gets and checks the words that this holder's consent needs. `flags` are the values of `--heard`.
+/// Gets and checks the fingerprints that this holder's consent needs. `flags` are the values of `--heard`.
 pub(super) fn hear<'a>(
     part: UnheardPart<'a>,
     turn: Turn,
     flags: &[(String, String)],
 ) -> Result<Part<'a>> {
-    // A key that is in force needs no words. But words that contradict it show that an earlier reshare was cheated.
+    // A key that is in force needs no confirmation. But a fingerprint that contradicts it shows that an earlier reshare
+    // was tampered with.
     let everybody = part.everybody();
     for flag in flags.chunks(1) {
         let verdicts = everybody.iter().filter_map(|person| passed(person, flag));
@@ -46,7 +48,7 @@ pub(super) fn hear<'a>(
         .map_err(|error| error.remedy_is(WORDS.instead))
 }
 
-/// Asks until the words fit, or the holder gives up.
+/// Prompts until the fingerprint matches, or the holder gives up.
 fn ask(person: &Person) -> Result<Heard> {
     tell(&format!("The words of {person}, please."))?;
     if console::is_rehearsed() {
@@ -66,8 +68,8 @@ fn ask(person: &Person) -> Result<Heard> {
     }
 }
 
-/// Checks the words that a script has passed for this person. `None` if no flag names the person.
-/// Somebody with two roles has two flags, of which one must fit.
+/// Checks the fingerprint that a script has passed for this person. `None` if no flag names the person. Somebody with
+/// two roles has two flags, of which one must match.
 fn passed(person: &Person, flags: &[(String, String)]) -> Option<Result<Heard>> {
     let wanted = person.name.as_str().to_lowercase();
     let is_wanted = |name: HolderName| name.as_str().to_lowercase() == wanted;

@@ -47,12 +47,14 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
     let file = PlanFile::approved(path, &args.approvals)?;
     let plan = file.plan(is_json())?;
     let text = file.text;
+
     let opening = || args.operation(&plan, &text, args.minutes.or(Some(A_DAY)));
     let start = Start::find(args, &text, opening)?;
     let before = start.progress();
     if before.is_some() && args.minutes.is_some() {
         cli_support::ignored::warn("--minutes", "for a reshare that is open already");
     }
+
     let chain = manifest_chain(&args.socket)?;
     plan.check_against(chain.current())?;
     PaperKind::Reshare.refuse_existing(out, &chain)?;
@@ -64,15 +66,19 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         plan.sets().try_for_each(|(_, set)| try_plugins(set))?;
         off_site::confirm_while_failing(&args.socket, !args.asks())?;
     }
+
     if args.shows() {
         print_notices(&plan.notices());
     }
+
     let copies = NewCopies::read(args.people.for_copies(), &plan, args.asks())?;
     let opened = before.map_or(Opened::Here, |_| Opened::Before);
     let arrivals = args.arrivals(&plan, &chain, opened)?;
+
     let directory = (!out.exists()).then_some(out);
     make_directory(out)?;
     let Open { request, progress } = start.open(args, &text)?;
+
     let mut made = Made::default();
     let perform = || {
         let proposed = Proposed {
@@ -80,6 +86,7 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
             plan: &plan,
             reviewed: &examine(request.candidate(&plan))?,
         };
+
         // More old holders may be present than are needed.
         let needed = usize::from(chain.current().unlock.threshold().m());
         let mut consents = args.people.shares.len() + args.people.pages.len();
@@ -87,10 +94,12 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
             consents = consents.max(needed.saturating_sub(progress.consented.len()));
         }
         let total = steps::sequence(&plan, chain.current()).len() - needed + consents;
+
         let is_done = |(kind, holder, _): &Slot<'_>| {
             args.asks() && has_confirmed(&progress, *kind, holder.name.as_str())
         };
         let slots: VecDeque<_> = request.sealed().filter(|slot| !is_done(slot)).collect();
+
         let mut ceremony = Ceremony {
             args,
             proposed,
@@ -109,12 +118,14 @@ pub(super) fn run(args: &ReshareArgs) -> Result {
         };
         ceremony.perform(arrivals)
     };
+
     perform().map_err(|error| {
         if opened == Opened::Before {
             say_still_open(args, |it| {
                 [it.consented, it.confirmed, it.domain_confirmed].concat()
             });
         }
+
         let failed = Failed {
             socket: &args.socket,
             request: &request,
@@ -148,19 +159,21 @@ impl ReshareArgs {
         self.asks() && (opened == Opened::Here || self.people.nobody_is_named())
     }
 
-    /// The holders on the command line. A script's files are opened and judged before the reshare is, so that a mistake
-    /// costs nothing.
+    /// The holders on the command line. A script's files are decrypted and validated before the reshare is opened, so
+    /// that a mistake costs nothing.
     fn arrivals(&self, plan: &Plan, chain: &ManifestChain, opened: Opened) -> Result<Arrivals<'_>> {
         let given = self.people.given();
         if self.asks() {
             return Arrivals::of(&given);
         }
+
         if self.shows() {
             print_wrapped("", "By presenting an old share, you consent to this:");
             for change in SetChange::planned(plan, chain.current()) {
                 print_wrapped("  ", &change.to_string());
             }
         }
+
         let present = self.people.gather_for(chain)?;
         if opened == Opened::Here {
             present.suffices(&self.people, plan, chain)?;
@@ -169,7 +182,7 @@ impl ReshareArgs {
     }
 }
 
-/// A new holder's place in a set, and the share that the authority has sealed for it.
+/// A new holder's place in a set, and the share that the authority has encrypted for it.
 type Slot<'a> = (SetKind, &'a Holder, &'a str);
 
 /// What has to be cleaned up if the reshare fails.
@@ -205,12 +218,14 @@ impl Ceremony<'_> {
     fn perform(&mut self, mut arrivals: Arrivals<'_>) -> Result {
         let Proposed { plan, reviewed, .. } = self.proposed;
         self.say_how_long();
+
         let set = &reviewed.manifest().unlock;
         self.steps
             .done(steps::proposal(plan, set.set_id(), set.epoch()));
         for change in reviewed.changes() {
             self.steps.done(steps::change(&change));
         }
+
         while let Some(Arrival {
             key_file,
             key,
@@ -223,6 +238,7 @@ impl Ceremony<'_> {
             self.call_old()?;
             self.call_new()?;
         }
+
         self.report_rest()?;
         match &self.progress.missing {
             None => self.commit(),
@@ -248,6 +264,7 @@ impl Ceremony<'_> {
             );
             print_wrapped("", &text);
         }
+
         if self.opened == Opened::Before && self.args.calls(self.opened) {
             print_wrapped(
                 "",
@@ -270,6 +287,7 @@ impl Ceremony<'_> {
         } else {
             Vec::new()
         };
+
         let vetted = vet(
             self.proposed.request,
             key,
@@ -277,6 +295,7 @@ impl Ceremony<'_> {
             &seen,
             screens::wall_clock(),
         )?;
+
         let unheard = self.proposed.part_of(vetted, &waived)?;
         let mut part = hear(unheard, self.args.turn(), &self.args.people.heard)?;
         part.new.retain(|(kind, holder)| self.awaits(*kind, holder));
@@ -284,14 +303,17 @@ impl Ceremony<'_> {
         if part.is_empty() {
             return Ok(());
         }
+
         let agreed = self.args.turn().take(key, &part)?;
         self.key_files.push(key_file.to_owned());
         self.prepare_shares(&agreed)?;
+
         let fetched = part
             .brings_key
             .then(|| self.fetch_shares(&agreed))
             .transpose()?;
         let request = fetched.as_ref().unwrap_or(self.proposed.request);
+
         let earlier = self.made.files.len();
         let read_back = take_shares(
             &agreed,
@@ -301,12 +323,14 @@ impl Ceremony<'_> {
             &self.copies,
             &mut self.made.files,
         )?;
+
         let mut answer = agreed.answer(&read_back)?;
         self.waivers.append(&mut answer.waivers);
         self.submit(&answer)?;
         if self.args.asks() {
             self.say_what_to_keep(key, &self.made.files[earlier..]);
         }
+
         self.taken.extend(
             part.new
                 .iter()
@@ -327,6 +351,7 @@ impl Ceremony<'_> {
         for file in new_files {
             print_wrapped("", &keep_it(file));
         }
+
         let in_force = self.proposed.request.chain.current();
         let dealt = self.proposed.reviewed.dealt();
         let mut replaced = dealt.iter().filter_map(|(kind, _)| in_force.set(*kind));
@@ -378,7 +403,7 @@ impl Ceremony<'_> {
         Ok(())
     }
 
-    /// Brings the authority a holder's one-time key. Returns the request again, now with that holder's shares.
+    /// Submits a holder's one-time key to the authority. Returns the request again, now with that holder's shares.
     fn fetch_shares(&mut self, agreed: &Agreed<'_, Part<'_>>) -> Result<ChangeRequest> {
         let mut answer = self.answer();
         answer.one_time_key = Some(agreed.one_time_key()?);
@@ -412,6 +437,7 @@ impl Ceremony<'_> {
             }
             self.report_taken();
         }
+
         let sets = self.proposed.reviewed.dealt();
         self.made.files.sort_by_key(|file| {
             let name = paper::place_of(file)?;
@@ -423,18 +449,20 @@ impl Ceremony<'_> {
         Ok(())
     }
 
-    /// Writes the share as the authority sealed it, and submits the waivers that the old holders have signed for it.
+    /// Writes the share as the authority encrypted it, and submits the waivers that the old holders have signed for it.
     fn waive(&mut self, absent: &Holder, sealed: &str) -> Result {
         let manifest = self.proposed.reviewed.manifest();
         self.made
             .files
             .push(submit::keep_share(self.out, manifest, absent, sealed)?);
+
         let mut answer = self.answer();
         answer.waivers.extend(
             self.waivers
                 .extract_if(.., |waiver| waiver.index == absent.index),
         );
         self.submit(&answer)?;
+
         self.steps.done(steps::waiver(
             absent.index,
             &absent.name,
@@ -451,6 +479,7 @@ impl Ceremony<'_> {
                 self.made.files.push(path);
             }
         }
+
         self.made.commit_was_asked = true;
         let done = completion.commit()?;
         self.steps.done(steps::commit());
@@ -458,6 +487,7 @@ impl Ceremony<'_> {
             self.steps
                 .done(steps::destroy(done.chain.current(), key, hsm));
         }
+
         let files = [self.made.files.clone(), completion.write(&done)?].concat();
         remember(self.key_files.iter().map(PathBuf::as_path), &done.chain)?;
         submit::announce(request, &done, &files)
@@ -468,6 +498,7 @@ impl Ceremony<'_> {
         if is_json() {
             return print_json(&json!({ "progress": self.progress, "files": self.made.files }));
         }
+
         say_progress(self.proposed.request, &self.progress);
         for path in &self.made.files {
             println!("  {}", path.display());

@@ -25,10 +25,10 @@ pub(super) fn choose_pins(agreed: &Agreed<'_, Part<'_>>, copies: &mut NewCopies)
     taken.try_for_each(|slot| copies.choose_pins(slot))
 }
 
-/// Opens the shares that `request` has sealed to this holder, and makes every copy in `out`, with the holder's chosen
+/// Decrypts the shares that `request` has for this holder, and creates every copy in `out`, with the holder's chosen
 /// PIN. Returns the copies as they were read back. Each is added to `files` as soon as it is written.
 ///
-/// Saves the holder's history once the shares have passed their checks, also for a holder who gets none.
+/// Saves the holder's checkpoint file once the shares have passed their checks, also for a holder who gets none.
 pub(super) fn take_shares(
     agreed: &Agreed<'_, Part<'_>>,
     request: &ChangeRequest,

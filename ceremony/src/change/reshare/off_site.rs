@@ -11,11 +11,12 @@ use cli_support::socket::SocketArgs;
 use cli_support::{COPY_COMMAND, Kind, Site};
 use server_support::backups::{OVERDUE, Stamp};
 
-/// A script, for which consent `is_given`, gets a warning.
+/// Asks for confirmation if the off-site backup is failing. A script, for which consent `is_given`, gets a warning.
 pub(super) fn confirm_while_failing(socket: &SocketArgs, is_given: bool) -> Result {
     let Some(failure) = failure(socket) else {
         return Ok(());
     };
+
     confirm_or_warn(
         is_given,
         &format!("{failure} After a reshare, no earlier backup opens with this HSM."),
@@ -24,7 +25,7 @@ pub(super) fn confirm_while_failing(socket: &SocketArgs, is_given: bool) -> Resu
     )
 }
 
-/// `None` if the copy works, if nothing is set up to make one, or if this user cannot tell.
+/// What is wrong with the off-site backup. `None` if it works, if none is set up, or if this user cannot tell.
 fn failure(socket: &SocketArgs) -> Option<&'static str> {
     let site = Site::behind(&socket.path().ok()?)?;
     let folder = site.folder(Kind::Dta);
@@ -35,6 +36,7 @@ fn failure(socket: &SocketArgs) -> Option<&'static str> {
     if site.has_systemd() && has_failed(&site.unit("copy")) {
         return Some("The last attempt to copy the backups has failed.");
     }
+
     let Some(age) = Stamp::Copied.age(&folder) else {
         let is_set_up = site.etc(COPY_COMMAND).exists();
         return is_set_up.then_some("No backup has left this machine yet.");

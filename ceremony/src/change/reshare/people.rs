@@ -30,7 +30,7 @@ impl PeopleArgs {
         }
     }
 
-    /// Opens all keys and shares. Refuses duplicates and shares that are not from the current set.
+    /// Decrypts all keys and shares. Refuses duplicates and shares that are not from the current set.
     pub(super) fn gather_for(&self, chain: &ManifestChain) -> Result<Gathered> {
         let mut collector = Collector::new(chain);
         Gathered::gather_judged(&self.given(), |offered| {
@@ -90,6 +90,7 @@ impl Gathered {
                 "for remote holders, use --open first"
             )));
         }
+
         let absent = people
             .awaited(plan)
             .find(|(_, holder)| !self.has(&holder.sign_key));
@@ -137,6 +138,7 @@ fn not_given(kind: SetKind, holder: &PlannedHolder) -> Error {
             "pass --holder-key for each holder, because this set allows no waivers; for remote holders, use --open first"
         }
     };
+
     let message = format!(
         "you did not pass the key of new {}holder {}",
         of_set(kind),

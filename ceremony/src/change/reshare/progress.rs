@@ -14,6 +14,7 @@ pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) 
     for line in board(request, progress) {
         println!("{line}");
     }
+
     for name in &progress.one_time_keys {
         let mut slots = request.sealed();
         if slots.any(|(kind, holder, _)| {
@@ -26,6 +27,7 @@ pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) 
             print_wrapped("", &text);
         }
     }
+
     match &progress.missing {
         Some(missing) => print_wrapped("", missing),
         None => {
@@ -37,16 +39,19 @@ pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) 
 fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
     let proposal = &request.proposal.proposal;
     let (old, new) = (&request.chain.current().unlock, &proposal.manifest.unlock);
+
     let mut lines = header(request, progress.session.left);
     for change in SetChange::between(request.chain.current(), &proposal.manifest) {
         lines.extend(console::wrapped("", &change.to_string()));
     }
+
     lines.push(format!("of the {} current holders:", old.threshold()));
     let old_word = |holder: &Holder| match spoke(&progress.consented, holder) {
         true => "consented".to_owned(),
         false => "-".to_owned(),
     };
     lines.extend(roster(old, old_word));
+
     lines.push(format!("of the {} new holders:", new.threshold()));
     let new_word = |holder: &Holder| {
         let waivers = progress.waivers.iter();
@@ -58,6 +63,7 @@ fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
         }
     };
     lines.extend(roster(new, new_word));
+
     for (kind, set) in dealt(&proposal.manifest, request.chain.current()) {
         if kind != SetKind::Unlock {
             let word = |holder: &Holder| match spoke(&progress.domain_confirmed, holder) {
@@ -68,5 +74,6 @@ fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
             lines.extend(roster(set, word));
         }
     }
+
     lines
 }

@@ -47,6 +47,7 @@ fn roles(plan: &Plan, in_force: &Manifest) -> Section {
         new.m(),
         new.n()
     );
+
     let mut around = whoever_comes("old", &in_force.unlock);
     for (kind, set) in plan.sets() {
         let head = match kind {
@@ -56,6 +57,7 @@ fn roles(plan: &Plan, in_force: &Manifest) -> Section {
         around.extend(people(head, set));
     }
     around.extend(approvers(plan.approval.as_ref()));
+
     parts::roles(told, around)
 }
 
@@ -89,6 +91,7 @@ fn before(plan: &Plan) -> Section {
     entries.push(to_do(
         "command: dta ceremony rehearse plan.toml --manifest FILE - the last line says: REHEARSAL passed",
     ));
+
     Section {
         title: "Before the reshare",
         entries,
@@ -100,6 +103,7 @@ fn steps(plan: &Plan, in_force: &Manifest) -> Section {
     let mut entries = vec![to_do(format!(
         "command: dta ceremony reshare plan.toml --out DIR{approvals}"
     ))];
+
     let need = in_force.unlock.threshold().m();
     let old = (1..=need).map(|number| {
         to_do(format!(
@@ -110,12 +114,14 @@ fn steps(plan: &Plan, in_force: &Manifest) -> Section {
     });
     let new = plan.sets().flat_map(|(_, set)| &set.holders);
     let mut turns = old.chain(new.map(|holder| new_holder(holder, plan, in_force)));
+
     entries.extend(numbered(steps::sequence(plan, in_force).into_iter().map(
         |step| {
             let turn = steps::is_of_a_holder(&step).then(|| turns.next());
             (turn.flatten(), step.line)
         },
     )));
+
     Section {
         title: "The reshare: each line as the screen shows it",
         entries,
@@ -130,6 +136,7 @@ fn new_holder(holder: &PlannedHolder, plan: &Plan, in_force: &Manifest) -> Entry
         true => ", unless they already have",
         false => "",
     };
+
     to_do(format!(
         "{name} comes to the keyboard alone{been_here}, enters their key file and passphrase; {AGREES}; chooses a PIN for \
          each copy of the new share, or none"
@@ -143,6 +150,7 @@ fn after(plan: &Plan) -> Section {
         "command: dta ceremony verify --transcript transcript-NUMBER.json --manifest FILE ... --plan plan.toml, with \
          every manifest from the first onwards",
     ));
+
     entries.extend([
         to_do("command: dta backup - earlier backups now open only with the domain set"),
         to_do("the HSM is backed up again, with its new seal key, and both new backups have left the machine"),
@@ -151,6 +159,7 @@ fn after(plan: &Plan) -> Section {
     entries.push(to_do(
         "only after that, the old shares and all earlier backups of the HSM are destroyed",
     ));
+
     Section {
         title: "Afterwards",
         entries,

@@ -21,10 +21,12 @@ pub(crate) fn sequence(plan: &Plan, in_force: &Manifest) -> Vec<Step> {
     let mut steps = vec![proposal(plan, BLANK, BLANK)];
     steps.extend(SetChange::planned(plan, in_force).iter().map(change));
     steps.extend((0..in_force.unlock.threshold().m()).map(|_| consent(BLANK)));
+
     for (set, planned) in plan.sets() {
         let holders = planned.threshold.indexes().zip(&planned.holders);
         steps.extend(holders.map(|(index, holder)| share(plan, set, index, &holder.name)));
     }
+
     steps.push(commit());
     let keys = in_force.hsm_keys.iter();
     steps.extend(keys.map(|key| destroy(in_force, &key.key_label, &key.hsm)));

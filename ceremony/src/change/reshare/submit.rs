@@ -1,5 +1,5 @@
-//! Shared by local and remote reshares: submitting holders' answers to the authority, keeping waived holders' shares, and
-//! announcing the new set.
+//! Shared by local and remote reshares: submitting holders' answers to the authority, writing waived holders' shares,
+//! and announcing the new set.
 
 use std::path::{Path, PathBuf};
 
@@ -21,8 +21,8 @@ use crate::cli::dealt_shares::say_when_to_delete;
 use crate::keys::paper;
 use crate::terminal::screens;
 
-/// Writes the new share of a holder who does not confirm it, as the authority sealed it. An identical existing file is
-/// accepted.
+/// Writes the new share of a holder who does not confirm it, as the authority encrypted it. An identical existing file
+/// is accepted.
 pub(super) fn keep_share(
     out: &Path,
     manifest: &Manifest,
@@ -35,6 +35,7 @@ pub(super) fn keep_share(
         &manifest.unlock,
         absent,
     ));
+
     let is_there = |path: &Path| {
         let length = u64::try_from(sealed.len()).unwrap_or(u64::MAX);
         files::read(path, length).is_ok_and(|kept| *kept == sealed.as_bytes())
@@ -76,6 +77,7 @@ pub(super) fn submit(
             signature: consent.signature.clone(),
         })?);
     }
+
     if let Some(confirmation) = &answer.confirmation {
         progress = Some(socket.call(Op::ReshareConfirm {
             confirmation: confirmation.clone(),
@@ -86,11 +88,13 @@ pub(super) fn submit(
             confirmation: confirmation.clone(),
         })?);
     }
+
     for waiver in &answer.waivers {
         progress = Some(socket.call(Op::ReshareWaive {
             waiver: waiver.clone(),
         })?);
     }
+
     // Last, so that the rest of an answer counts even if its holder has brought a key before.
     if let Some(key) = &answer.one_time_key {
         progress = Some(socket.call(Op::ReshareKey { key: key.clone() })?);
@@ -98,7 +102,7 @@ pub(super) fn submit(
     Ok(progress)
 }
 
-/// Announces the new set. `files` are its shares and papers.
+/// Announces the new set. `files` are its shares and documents.
 pub(super) fn announce(
     request: &ChangeRequest,
     done: &Done<ReshareTranscript>,
@@ -107,6 +111,7 @@ pub(super) fn announce(
     let Done { chain, reply } = done;
     let (hash, set) = (chain.current().hash(), &chain.current().unlock);
     let transcript = reply.papers.transcript.hash();
+
     if is_json() {
         return print_json(&json!({
             "authority_id": chain.authority_id(),
@@ -121,12 +126,14 @@ pub(super) fn announce(
             "files": files,
         }));
     }
+
     println!();
     warn_of_the_only_copy(&request.chain, chain);
     println!(
         "From now on {} holders unlock it; the old shares no longer work.",
         set.threshold()
     );
+
     println!("Files:");
     let mut said = None;
     for path in files {
@@ -138,6 +145,7 @@ pub(super) fn announce(
         }
         println!("{indent}{}", path.display());
     }
+
     if let Some(why) = &reply.unfinished {
         let text = format!(
             "the old seal key has not been destroyed yet ({why}). The authority retries automatically, and logs \
@@ -145,6 +153,7 @@ pub(super) fn announce(
         );
         print_wrapped("note: ", &text);
     }
+
     say_to_back_up(
         "earlier backups open only with an earlier backup of the HSM, and the old shares.",
     );
@@ -158,6 +167,7 @@ pub(super) fn announce(
     if chain.current().domain != request.chain.current().domain {
         print_wrapped("Then: ", DRILL_NEXT);
     }
+
     screens::read_out([
         ("manifest  ", hash.as_bytes()),
         ("transcript", transcript.as_bytes()),
@@ -172,6 +182,7 @@ fn warn_of_the_only_copy(before: &ManifestChain, after: &ManifestChain) {
     } else {
         "can cost every master secret"
     };
+
     let epoch = after.current().unlock.epoch();
     let warning = format!(
         "only this machine has the state of epoch {epoch}. Until a new backup is off-site, losing its disk {loss}. Do not \

@@ -32,23 +32,27 @@ pub struct ResharePapers<'a> {
 /// Verifies the documents of a reshare.
 ///
 /// # Errors
-/// [`Misfit`]: the first thing that does not fit.
+/// [`Misfit`]: the first mismatch.
 pub fn verify_reshare(papers: ResharePapers<'_>) -> Result<Proven, Misfit> {
     let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
     if transcript.ceremony != CeremonyKind::Reshare {
         return Err(Misfit::OtherCeremony);
     }
+
     let change = find_change(&transcript.manifest_hash, papers.chain)?;
     let node = signed_by_node(papers.transcript, change.before)?;
     check_manifests(transcript, papers.chain, &change)?;
     check_plan(transcript, plan, &change)?;
     let approvals = check_approvals(&transcript.approvals, plan)?;
+
     check_consents(transcript, &change)?;
     let waived = check_confirmations(transcript, &change)?;
     check_waived(&waived, plan)?;
     check_domain(transcript, &change)?;
+
     check_steps(transcript, plan)?;
     check_verifier(papers.verifier, papers.chain.authority_id(), node)?;
+
     let mut proven = proven(&papers, node, approvals);
     proven.extend(waivers(transcript, &waived, &change.before.unlock));
     proven.extend(one_time_keys(plan));
@@ -77,6 +81,7 @@ fn proven(papers: &ResharePapers<'_>, node: &NodeKey, approvals: String) -> Vec<
         ),
         approvals,
     ];
+
     proven.extend(transcript.changes.iter().map(SetChange::to_string));
     proven.push(format!(
         "{} of {} new holders have confirmed their shares",
@@ -110,7 +115,7 @@ fn waivers<'a>(
     })
 }
 
-/// Lists the holders whose shares the authority could not seal to the recipients in the manifest.
+/// Lists the holders whose shares the authority could not encrypt to the recipients in the manifest.
 fn one_time_keys(plan: &Plan) -> impl Iterator<Item = String> {
     plan.holders().filter_map(|holder| {
         let (name, plugin) = (&holder.name, holder.recipient.plugin()?);
@@ -131,12 +136,14 @@ fn circumstances(papers: &ResharePapers<'_>) -> Vec<String> {
             token.label, token.serial, token.firmware
         ));
     }
+
     for key in &transcript.left_behind {
         proven.push(format!(
             "seal key {} on HSM {} is superseded; the audit log records `seal-key-destroyed` when it is gone",
             key.key_label, key.hsm
         ));
     }
+
     proven.push(format!(
         "it records every step of a reshare for this plan, {} in all, run by {}",
         transcript.steps.len(),
@@ -156,6 +163,7 @@ fn check_manifests(
 ) -> Result<(), Misfit> {
     let (the, after) = ("the manifest", change.after);
     let set = &after.unlock;
+
     same(
         "authority_id",
         &transcript.authority_id,
@@ -173,6 +181,7 @@ fn check_manifests(
     same("epoch", &transcript.epoch, the, &set.epoch())?;
     same("m", &transcript.m, the, &set.threshold().m())?;
     same("n", &transcript.n, the, &set.threshold().n())?;
+
     let listed = |items: Vec<String>| items.join(", ");
     let changes = SetChange::between(change.before, after);
     if transcript.changes != changes {
@@ -185,6 +194,7 @@ fn check_manifests(
             other: said(&changes),
         });
     }
+
     let tokens = transcript.tokens.iter();
     let keys = after.hsm_keys.iter();
     same(
@@ -200,6 +210,7 @@ fn check_manifests(
                 .collect(),
         ),
     )?;
+
     let described = |keys: &[quorum::HsmKey]| {
         let keys = keys.iter();
         keys.map(|key| format!("{} on {}", key.key_label, key.hsm))
@@ -221,6 +232,7 @@ fn check_plan(
     let the = "the plan";
     same("plan", &transcript.plan, the, &plan.hash.0)?;
     same("authority", &transcript.authority, the, &plan.authority)?;
+
     let succeeds = plan
         .succeeds
         .map_or("nothing".to_owned(), |h| h.to_string());
@@ -242,7 +254,8 @@ fn check_plan(
     }
 }
 
-/// The chain vouches for the signatures in the manifest; the transcript must name exactly their holders.
+/// Checks that the transcript names exactly the holders who signed the manifest. The chain has verified their
+/// signatures.
 fn check_consents(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(), Misfit> {
     let named = |holder: &Holder| format!("{} {} {}", holder.index, holder.name, holder.sign_key);
     let old = &change.before.unlock;
@@ -250,6 +263,7 @@ fn check_consents(transcript: &ReshareTranscript, change: &Change<'_>) -> Result
     let signers = signers.filter_map(|signature| old.holder(signature.index));
     let told = transcript.consented.iter();
     let told = told.map(|old| format!("{} {} {}", old.index, old.name, old.sign_key));
+
     same(
         "consented",
         &told.collect::<Vec<_>>().join(", "),
@@ -268,6 +282,7 @@ fn check_confirmations<'c>(
     let named = |set: &'c SetDescription, index, name: &quorum::Name| {
         set.holder(index).filter(|holder| holder.name == *name)
     };
+
     let mut confirmed = std::collections::BTreeSet::new();
     for word in &transcript.confirmations {
         named(new, word.index, &word.holder)
@@ -278,6 +293,7 @@ fn check_confirmations<'c>(
             })?;
         confirmed.insert(word.index);
     }
+
     let mut waived = std::collections::BTreeSet::new();
     for word in &transcript.waivers {
         let signer = old.holder(word.signer);
@@ -290,6 +306,8 @@ fn check_confirmations<'c>(
             })?;
         waived.insert((word.index, word.signer));
     }
+
+    // Each holder who has not confirmed needs a waiver from M old holders.
     let absent = |holder: &&Holder| !confirmed.contains(&holder.index);
     let absent: Vec<_> = new.roster().iter().filter(absent).collect();
     let need = old.threshold().m();
@@ -304,6 +322,7 @@ fn check_confirmations<'c>(
             });
         }
     }
+
     let (have, need) = (confirmed.len(), new.threshold().m());
     if have < usize::from(need) {
         return Err(Misfit::TooFewConfirmed { have, need });
@@ -327,6 +346,7 @@ fn check_domain(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(
     let new = new.find(|(kind, _)| *kind == SetKind::Domain);
     let words = &transcript.domain_confirmations;
     let hash = change.after.hash();
+
     for word in words {
         new.and_then(|set| word.check(hash, set).ok())
             .ok_or_else(|| Misfit::Word {
@@ -334,6 +354,7 @@ fn check_domain(transcript: &ReshareTranscript, change: &Change<'_>) -> Result<(
                 name: word.name.to_string(),
             })?;
     }
+
     let Some((_, set)) = new else { return Ok(()) };
     let absent = |holder: &&Holder| !words.iter().any(|word| word.index == holder.index);
     match set.roster().iter().find(absent) {
@@ -358,11 +379,13 @@ fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit
             .map(|_| "domain-share"),
     );
     words.extend(transcript.waivers.iter().map(|_| "waiver"));
+
     let total = prepared.len() + words.len() + 1;
     for at in 0..total.max(transcript.steps.len()) {
         let found = transcript.steps.get(at);
         let name = found.map(|step| step.step.as_str());
         let numbered = found.is_some_and(|step| usize::try_from(step.number) == Ok(at + 1));
+
         let expected = if let Some(expected) = prepared.get(at) {
             (name == Some(*expected)).then_some(()).ok_or(*expected)
         } else if at + 1 == total {
@@ -376,6 +399,7 @@ fn check_steps(transcript: &ReshareTranscript, plan: &Plan) -> Result<(), Misfit
                 None => Err(words.first().copied().unwrap_or("nothing")),
             }
         };
+
         let wrong = match expected {
             Ok(()) if numbered => continue,
             Ok(()) => name.unwrap_or("nothing"),

@@ -119,7 +119,7 @@ fn pick_share(args: &mut AnswerArgs, found: &Found, chain: &ManifestChain) -> Re
     Ok(())
 }
 
-/// A new holder has no old share, and is not asked for one.
+/// Asks a current holder for the old share. A new holder has none, and is not asked.
 fn pick_old_share(args: &mut AnswerArgs, found: &Found, chain: &ManifestChain) -> Result {
     let offered = shares_for(args, found, chain);
     let seems_old = slot_of(args.key_file(), chain).is_some()

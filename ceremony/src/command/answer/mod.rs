@@ -192,6 +192,7 @@ impl AnswerArgs {
         if matches!(request, Request::Share(_)) && shares.is_empty() {
             return Err(share_needed(purpose));
         }
+
         confirm(request, self.purpose.first().copied())?;
         if purpose == SessionPurpose::Drill {
             self.given().expect_own_copies()?;
@@ -207,6 +208,7 @@ impl AnswerArgs {
                 .map(|plan| self.answering(plan, outbox))
                 .ok_or_else(plan_needed)
         };
+
         match request {
             Request::Share(request) => self
                 .giver(request, purpose, outbox)
@@ -322,11 +324,13 @@ fn confirm(request: &Request, told: Option<SessionPurpose>) -> Result {
         }
         None => {}
     }
+
     tell(&format!(
         "This request from {} is for: {purpose}. {}",
         request.chain().current().authority,
         purpose.meaning()
     ))?;
+
     // Never repeat the input: the holder may have typed a passphrase out of habit.
     let typed = console::ask("If that is what you were told, type the word: ", PURPOSE)?;
     match typed.eq_ignore_ascii_case(purpose.as_str()) {

@@ -1,4 +1,4 @@
-//! One visit: a holder answers several requests with one opening of their key.
+//! Answers several requests in one batch, so that the holder decrypts their key only once.
 //!
 //! First every request gets the checks that need no key. Then the key and the shares are opened, and each request that
 //! is left is shown and answered. A request that fails is named, and the others go on.
@@ -52,6 +52,7 @@ pub(super) fn run(args: &AnswerArgs, requests: Vec<Result<Request>>) -> Result {
     if is_json() {
         console::stand_aside();
     }
+
     let mut visit = Visit {
         args,
         directory,
@@ -70,6 +71,7 @@ fn check_count(flag: &str, given: usize, what: &str, wanted: usize) -> Result {
     if given <= 1 || given == wanted {
         return Ok(());
     }
+
     Err(usage(format!(
         "found {flag} {}, but the number of {what}s is {wanted}",
         counted(given, "time")
@@ -83,7 +85,7 @@ struct Visit<'a> {
     args: &'a AnswerArgs,
     directory: &'a Path,
     shares: Vec<ShareArgs>,
-    /// What each share says of itself, once the key has opened it.
+    /// The header of each share, once the key has decrypted it.
     headers: Vec<ShareHeader>,
     plans: Vec<&'a Path>,
     /// Whether one of the shares on the command line cannot be used.
@@ -105,6 +107,7 @@ impl<'a> Visit<'a> {
         let args = self.args;
         self.look_at_files()?;
         let seen = SeenFile::of(args.key_file(), args.seen.as_deref()).load()?;
+
         let (mut waiting, mut told) = (Vec::new(), args.purpose.iter().copied().cycle());
         for (file, request) in args.requests.iter().zip(requests) {
             let told = told.next();
@@ -116,9 +119,11 @@ impl<'a> Visit<'a> {
         if waiting.is_empty() {
             return Ok(());
         }
+
         let _quiet = (args.turn() == Turn::AtTerminal).then(Quiet::begin);
         let key = args.open_key()?;
         let shares = self.open_shares(&key, &waiting)?;
+
         for one in &waiting {
             tell_lines(&[String::new(), format!("{}:", one.file.display())])?;
             match self.answer(one, &key, &shares) {
@@ -141,6 +146,7 @@ impl<'a> Visit<'a> {
                 Err(error) => self.do_without(&share, error)?,
             }
         }
+
         for plan in &args.plan {
             match PlanFile::read(plan) {
                 Ok(_) => self.plans.push(plan),
@@ -169,6 +175,7 @@ impl<'a> Visit<'a> {
             )));
         }
         files::refuse_existing(&out)?;
+
         let with_plan = |request| {
             self.plan_of(request)
                 .map(|plan| self.args.answering(plan, outbox(&out)))
@@ -200,6 +207,7 @@ impl<'a> Visit<'a> {
         if self.plans.is_empty() {
             return Err(plan_needed());
         }
+
         let fits = |path: &&Path| {
             PlanFile::read(path)
                 .is_ok_and(|file| file.like_request(&request.plan).text == request.plan)
@@ -222,6 +230,7 @@ impl<'a> Visit<'a> {
         let asking: Vec<_> = need_one
             .map(|one| one.request.chain().authority_id())
             .collect();
+
         let mut opened = Vec::new();
         for source in std::mem::take(&mut self.shares) {
             let unsealed = source.unseal(key);
@@ -264,6 +273,7 @@ impl<'a> Visit<'a> {
             ))
             .remedy_is("pass --share or --paper with your share of that D-TA")
         };
+
         match &one.request {
             Request::Share(request) => {
                 let giver = args.giver(request, one.request.purpose(), outbox);
@@ -279,6 +289,7 @@ impl<'a> Visit<'a> {
                 if holds_one && share.is_none() && self.lacks_a_share {
                     return Err(no_share());
                 }
+
                 let args = args.answering(self.plan_of(request)?, outbox);
                 reshare::answer::Checked::of(&args, request)?.answer(&args, request, key, share)
             }
@@ -328,10 +339,12 @@ impl<'a> Visit<'a> {
             }
             print_json(&json!({ "answers": self.answered, "unanswered": unanswered }))?;
         }
+
         ended?;
         let Some(exit) = self.unanswered.first().map(|(_, error)| error.exit()) else {
             return Ok(());
         };
+
         let names: Vec<_> = self
             .unanswered
             .iter()
@@ -351,7 +364,7 @@ impl<'a> Visit<'a> {
     }
 }
 
-/// The visit prints one JSON object for all requests, so no single answer prints its own.
+/// The batch prints one JSON object for all requests, so no single answer prints its own.
 fn outbox(file: &Path) -> Outbox<'_> {
     Outbox {
         file: Some(file),
@@ -371,7 +384,7 @@ fn fitting<'s, S>(
     own.max_by_key(|share| header(share).set_id == chain.current().unlock.set_id())
 }
 
-/// A holder who breaks off or hangs up ends the whole visit.
+/// Fails if the holder has interrupted or hung up, which ends the whole batch. Any other error is returned as a value.
 fn unless_broken_off(error: Error) -> Result<Error> {
     match crate::terminal::unanswered(&error) {
         Some(ConsoleError::BrokenOff | ConsoleError::HungUp | ConsoleError::Signalled) => {

@@ -31,6 +31,7 @@ pub(super) fn to_lines(bytes: &[u8]) -> Vec<String> {
     let bit = |at: usize| bytes.get(at / 8).map_or(0, |byte| byte >> (7 - at % 8) & 1);
     let symbol =
         |number: usize| (0..BITS).fold(0, |s, i| s << 1 | u16::from(bit(number * BITS + i)));
+
     (0..lines_for(bytes.len()))
         .map(|line| {
             let mut symbols = [0; WORDS];
@@ -58,12 +59,14 @@ pub(super) fn from_line(number: usize, text: &str) -> Result<[u16; DATA_WORDS], 
             *place = symbol;
         }
     }
+
     if words.len() != WORDS {
         return Err(PaperError::Count {
             line: number,
             have: words.len(),
         });
     }
+
     check(number, &symbols)?;
     let (data, _) = symbols
         .split_first_chunk()
@@ -75,6 +78,7 @@ pub(super) fn from_line(number: usize, text: &str) -> Result<[u16; DATA_WORDS], 
 pub(super) fn to_bytes(symbols: impl Iterator<Item = u16>) -> Vec<u8> {
     let mut bytes = Vec::new();
     let (mut held, mut bits) = (0u32, 0);
+
     for symbol in symbols {
         held = held << BITS | u32::from(symbol);
         bits += BITS;
@@ -94,6 +98,7 @@ fn check(number: usize, symbols: &[u16; WORDS]) -> Result<(), PaperError> {
     if sum == 0 && weighted == 0 {
         return Ok(());
     }
+
     // One wrong symbol at position j, off by `sum`, makes `weighted` = sum * a^j.
     match (0..=WORDS).find(|j| times(sum, power(*j)) == weighted) {
         Some(WORDS) => Err(PaperError::OtherLine {

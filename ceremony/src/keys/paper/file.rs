@@ -56,10 +56,12 @@ impl PageFiles {
         let name = label.file_name(name);
         let stem = name.trim_end_matches(".share");
         let [text_path, html_path] = PAGE_ENDINGS.map(|ending| dir.join(format!("{stem}{ending}")));
+
         let create = |path: &Path, contents: String| {
             files::create(path, contents.as_bytes(), Privacy::Secret).map_err(ShareFileError::from)
         };
         create(&text_path, text(header, page)?)?;
+
         let files = Self {
             text: text_path,
             html: html_path,

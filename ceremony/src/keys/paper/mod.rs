@@ -1,4 +1,4 @@
-//! Shares on paper: the sealed share as words, each line with its own check, and as a QR code.
+//! Shares on paper: the encrypted share as words, each line with its own check, and as a QR code.
 //!
 //! The printed share is always encrypted: to the holder's key, with or without a PIN, or with a passphrase. Paper
 //! replaces the share file, never the holder's signing key. Page data, version 1:
@@ -64,9 +64,9 @@ pub enum Protection<'a> {
 /// How a page is protected, according to its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// Sealed to the holder's key.
+    /// Encrypted to the holder's key.
     Key,
-    /// Sealed to the holder's key, with a PIN inside.
+    /// Encrypted to the holder's key, with a PIN inside.
     KeyAndPin,
     /// Encrypted with a passphrase only.
     Passphrase,
@@ -92,7 +92,7 @@ impl Form {
     }
 }
 
-/// A page's data, with a valid checksum. The share inside is still sealed.
+/// A page's data, with a valid checksum. The share inside is still encrypted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
     form: Form,
@@ -100,7 +100,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Seals `share` for paper, as copy number `copy`.
+    /// Encrypts `share` for paper, as copy number `copy`.
     pub fn seal(share: &Share, copy: u8, protection: Protection<'_>) -> Result<Self, PaperError> {
         Self::seal_at(share, copy, protection, PinCost::of_a_new_layer())
     }
@@ -135,6 +135,7 @@ impl Page {
             Protection::Passphrase(pin) if pin.is_digits() => return Err(PaperError::DigitsAlone),
             Protection::Passphrase(pin) => (Form::Passphrase, layer(pin)?),
         };
+
         let mut data = head(form, copy).to_vec();
         data.extend_from_slice(&payload);
         let sum = checksum(&data);
@@ -151,6 +152,7 @@ impl Page {
         let text = base::text::tidy(text);
         let lines: Vec<&str> = text.lines().map(base::text::unquoted).collect();
         let with_numbers: Vec<_> = lines.iter().copied().filter_map(numbered).collect();
+
         if with_numbers.len() > 1 {
             // If the lines were rewrapped, the words are still in order.
             Self::read_numbered(with_numbers)
@@ -178,11 +180,13 @@ impl Page {
             .map(words)
             .filter(is_of_list)
             .collect();
+
         let first = lines.iter().position(|line| line.len() > 2).unwrap_or(0);
         let words = lines[first..].concat();
         if words.len() < code::WORDS {
             return Err(PaperError::NotAPage);
         }
+
         let mut entry = Entry::default();
         for line in words.chunks(code::WORDS) {
             entry.enter(&line.join(" "))?;
@@ -206,6 +210,7 @@ impl Page {
                 None => return Err(PaperError::OtherPage),
             }
         }
+
         match entry.next_line() {
             Some(line) => Err(PaperError::Missing { line }),
             None => entry.finish(),
@@ -231,6 +236,7 @@ impl Page {
         if checksum(body) != *sum || body.len() < HEAD_BYTES {
             return Err(PaperError::OtherPage);
         }
+
         let form = match (body[0], body[1]) {
             (VERSION, 1) => Form::Key,
             (VERSION, 2) => Form::KeyAndPin,
@@ -271,7 +277,7 @@ impl Page {
         hex::encode(&self.data[self.data.len() - CHECKSUM_BYTES..])
     }
 
-    /// Opens the page, except for any PIN layer. A page protected only by a passphrase needs no key.
+    /// Decrypts the page, except for any PIN layer. A page protected only by a passphrase needs no key.
     ///
     /// # Errors
     /// [`PaperError::NotForThisHolder`], or what is wrong with the share.
@@ -348,6 +354,7 @@ impl Entry {
         if let Some(line) = self.next_line() {
             return Err(PaperError::Missing { line });
         }
+
         let bytes = code::to_bytes(self.symbols.into_iter().flatten());
         let (length, rest) = bytes
             .split_first_chunk::<2>()
@@ -357,6 +364,7 @@ impl Entry {
         if padding.iter().any(|byte| *byte != 0) {
             return Err(PaperError::OtherPage);
         }
+
         Page::of_data(data.to_vec())
     }
 }
@@ -379,6 +387,7 @@ fn seal_to(
     if recipient.is_hardware() {
         return Err(PaperError::PluginRecipient);
     }
+
     let cannot = PaperError::CannotMake("the recipient is not a valid X25519 key");
     let (_, point) = bech32::decode(&recipient.to_string())
         .map_err(|_| PaperError::CannotMake("the recipient is not Bech32"))?;

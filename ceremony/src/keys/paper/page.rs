@@ -43,6 +43,7 @@ pub fn html(header: &ShareHeader, page: &Page) -> Result<String, PaperError> {
     let qr = drawn
         .split_once("<svg")
         .map_or(drawn.as_str(), |(_, rest)| rest);
+
     Ok(format!(
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n<title>Share on paper</title>\n<style>\n\
          body {{ font: 11pt/1.4 serif; max-width: 48em; margin: 1.5em auto; }}\n\

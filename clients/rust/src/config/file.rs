@@ -93,12 +93,14 @@ impl DtaTable {
             let reason = "must have 1 to 64 characters and no control characters";
             return Err(ConfigError::value("dta: name", reason));
         }
+
         let endpoint =
             Endpoint::parse(&self.url).map_err(|reason| ConfigError::value(at("url"), reason))?;
         let authority = self
             .authority
             .parse()
             .map_err(|reason: String| ConfigError::value(at("authority"), reason))?;
+
         let node_key = match (&self.node_key, &self.node_key_p256) {
             (Some(vkey), None) => VerifyingKey::from_vkey(vkey)
                 .map(|(_, key)| key)
@@ -111,6 +113,7 @@ impl DtaTable {
                 return Err(ConfigError::value(at("node_key"), reason));
             }
         };
+
         let further = self.more_node_keys.iter().map(|key| {
             let read = match key.starts_with("-----BEGIN") {
                 true => p256(key),
@@ -121,6 +124,7 @@ impl DtaTable {
             read.map_err(|reason| ConfigError::value(at("more_node_keys"), reason))
         });
         let more_node_keys = further.collect::<Result<_, _>>()?;
+
         let roots = match &self.ca_file {
             None => Roots::system(),
             Some(file) => {
@@ -129,6 +133,7 @@ impl DtaTable {
                     .map_err(|reason| ConfigError::value(at("ca_file"), reason))?
             }
         };
+
         let mut keys = BTreeMap::new();
         for (version, table) in self.keys {
             let pin = table.check().map_err(|(key, reason)| {
@@ -139,6 +144,7 @@ impl DtaTable {
                 .map_err(|reason: String| ConfigError::value(at("keys"), reason))?;
             keys.insert(version, pin);
         }
+
         Ok(DtaPins {
             name: self.name,
             endpoint,
@@ -181,6 +187,7 @@ pub(super) fn check_names(table: &toml::Table) -> Result<(), ConfigError> {
     if let Some(group) = table.get("group").and_then(toml::Value::as_table) {
         check_table::<GroupTable>(group, "group.")?;
     }
+
     let dtas = table.get("dta").and_then(toml::Value::as_array);
     for dta in dtas.into_iter().flatten().filter_map(toml::Value::as_table) {
         check_table::<DtaTable>(dta, "dta.")?;

@@ -58,7 +58,8 @@ pub(super) struct AllowedRequest {
     pub(super) context: ReplyContext,
     /// The last known state of the audit log when the request was made.
     pub(super) before: Before,
-    /// What to note before the request is sent. Whoever makes a ticket notes that.
+    /// The record to write before the request is sent. A request with a ticket has none, because the ticket's issuer
+    /// records it.
     note: Option<Note>,
 }
 
@@ -157,12 +158,14 @@ impl Dta {
     async fn exchange(&self, by: &By, ask: Ask) -> Result<Answer, DtaError> {
         let response_key = self.response_key().await?;
         let mut allowed = self.allow(by, &ask)?;
+
         if let Some(note) = allowed.note.take() {
             let notes = Arc::clone(&self.notes);
-            // If the disk hangs, the note follows the request.
+            // If the disk hangs, the record is written after the request is sent.
             let noted = tokio::task::spawn_blocking(move || notes.take(note));
             let _ = tokio::time::timeout(self.patience(), noted).await;
         }
+
         let Ask {
             method,
             path,
@@ -177,6 +180,7 @@ impl Dta {
             headers: std::mem::take(&mut allowed.headers),
             body,
         };
+
         let reply = self.connection.send(message).await?;
         Ok(Answer {
             body: self
@@ -193,6 +197,7 @@ impl Dta {
             By::Key(signer) => self.sign(signer, ask, before)?,
             By::Ticket(ticket, _) => self.present(ticket, &ask.body, before),
         };
+
         if ask.proof == ProofVersion::V2 {
             let (name, preference) = PREFER_PROOF_V2;
             allowed.headers.push((name, preference.to_owned()));
@@ -213,6 +218,7 @@ impl Dta {
             path,
             credential: request.claim.credential(),
         };
+
         let verified = match verify(&reply, &binding, response_key) {
             // The D-TA was unlocked again since we fetched its response key. Verify once more with the current key.
             Err(ResponseError::OtherKey { .. }) => {
@@ -222,12 +228,14 @@ impl Dta {
             result => result,
         };
         let verified = verified.map_err(|error| unverified(&reply, error))?;
+
         let is_due = self
             .compare_log(request.before, verified.checkpoint)
             .await?;
         if is_due {
             self.prove_beside();
         }
+
         accept(reply, verified.content_type)
     }
 
@@ -258,6 +266,7 @@ impl Dta {
         };
         let stamp = Stamp::new(unix_seconds(), random);
         let signed = sign_request(&to_sign, &stamp, signer).map_err(DtaError::Sign)?;
+
         // Permits are too many, so the log shows them only as counts.
         let is_noted = ask.method == Method::POST && ask.path != TIME_PERMITS_PATH;
         let note = is_noted.then(|| Note {
@@ -267,6 +276,7 @@ impl Dta {
             expires: stamp.expires,
             path: ask.path.to_owned(),
         });
+
         let signature = signed
             .fields
             .iter()
@@ -315,22 +325,27 @@ impl Dta {
         if reply.status != 200 {
             return Err(unverified(&reply, ResponseError::Unsigned));
         }
+
         let info = AuthorityInfo::parse(&reply.body)?;
         let certificate = info.response_key.ok_or(DtaError::NoResponseKey)?;
         let key = self.seen_key.certified(&certificate)?;
+
         let binding = RequestBinding {
             method: "GET",
             path: AUTHORITY_PATH,
             credential: claim.as_ref().map_or(Credential::None, Claim::credential),
         };
         let verified = verify(&reply, &binding, &key).map_err(|error| unverified(&reply, error))?;
+
         self.log.expect_news(newest.is_before(&certificate));
         let seen = self.seen_key.clone();
         let compared =
             tokio::task::spawn_blocking(move || seen.compare(newest, &certificate)).await;
         compared.expect("comparing keys does not panic, and is not cancelled")?;
+
         self.compare_log(before, verified.checkpoint).await?;
         self.prove_first().await?;
+
         *self.response_key.lock().await = Some(key.clone());
         Ok(key)
     }

@@ -1,4 +1,4 @@
-//! The calls that read one D-TA's log, and when the client has it proved.
+//! The calls that read one D-TA's log, and the scheduling of its consistency proofs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::seen::{self, LogError, Unproved};
 
 /// The most calls for proofs that the client makes in a routine round.
 const CALLS_BESIDE: usize = 16;
-/// How long a request waits for a proof or for its note.
+/// How long a request waits for a proof, or for its record to be written.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 impl Dta {
@@ -27,7 +27,7 @@ impl Dta {
         (self.timeout / 3).min(LONGEST_WAIT)
     }
 
-    /// One round of proofs. Rounds take turns, so that the second finds nothing left to do.
+    /// Runs one round of proofs. Rounds run one at a time, so that a second one finds nothing left to do.
     pub(crate) fn prove<'a>(
         &'a self,
         most_calls: usize,
@@ -38,7 +38,7 @@ impl Dta {
         })
     }
 
-    /// Starts a round that no request waits for. A fork that it finds refuses the next request.
+    /// Starts a round that no request waits for. If the round finds a fork, the next request is refused.
     pub(super) fn prove_beside(&self) -> JoinHandle<Result<(), LogError>> {
         self.start_round(CALLS_BESIDE)
     }
@@ -53,7 +53,8 @@ impl Dta {
         })
     }
 
-    /// For a first contact and a new response key: waits a moment for the proofs, so that nothing is asked of a forked log.
+    /// Waits briefly for the proofs at first contact and after a new response key, so that nothing is requested from a
+    /// D-TA with a forked log.
     pub(super) async fn prove_first(&self) -> Result<(), LogError> {
         match tokio::time::timeout(self.patience(), self.start_round(usize::MAX)).await {
             Ok(Ok(Err(fork @ LogError::Forked { .. }))) => Err(fork),
@@ -61,8 +62,9 @@ impl Dta {
         }
     }
 
-    /// A signed call counts among the customer's own, so a flood of strangers does not delay it. If it fails, an
-    /// unsigned one follows, because a copy of the key can use up the customer's allowance.
+    /// Fetches proofs. A signed call counts among the customer's own, so a flood of unauthenticated calls does not
+    /// delay it. If it is turned away, an unsigned call follows, because a stolen copy of the key can use up the
+    /// customer's quota.
     async fn proofs(&self, query: ProofQuery) -> Result<LogProofs, DtaError> {
         let ask = Ask {
             query: query.to_text(),
@@ -72,6 +74,7 @@ impl Dta {
             .signer
             .as_ref()
             .map(|key| self.allow(&By::Key(Arc::clone(key)), &ask));
+
         let fetch = |headers| fetch_proofs(&self.connection, &query, headers, self.timeout);
         if let Some(signed) = signed.transpose()? {
             match fetch(signed.headers).await {
@@ -90,6 +93,7 @@ impl Dta {
             ..Ask::get(LOG_ENTRIES_PATH)
         };
         let page = LogPage::parse(&self.call(by, ask).await?.body)?;
+
         let end = query.to.unwrap_or(u64::MAX).min(page.size);
         let expected = query.from.saturating_add((query.from < end).into())..=end.max(query.from);
         match expected.contains(&page.next) {
@@ -101,7 +105,8 @@ impl Dta {
     }
 }
 
-/// One attempt. The reply's own signature is not checked, because the node key's in the checkpoint vouches for every proof.
+/// Makes one attempt to fetch proofs. The reply's own signature is not checked, because the node key's signature on the
+/// checkpoint authenticates every proof.
 pub(crate) async fn fetch_proofs(
     connection: &Connection,
     query: &ProofQuery,
@@ -115,6 +120,7 @@ pub(crate) async fn fetch_proofs(
         headers,
         body: Vec::new(),
     };
+
     let reply = tokio::time::timeout(timeout, connection.send(message)).await;
     match reply.map_err(|_| DtaError::Timeout(timeout))?? {
         reply if reply.status == 200 => Ok(LogProofs::parse(&reply.body)?),

@@ -21,7 +21,7 @@ use crate::connection::{Lines, Message};
 use crate::error::DtaError;
 use crate::retry::Repeat;
 
-/// One permit whose proof is verified. Its subgroup check waits for the sum.
+/// One permit whose proof is verified. The subgroup check is deferred until the permits are combined.
 pub(crate) struct VerifiedPermit {
     pub(crate) identity: IdentityHex,
     pub(crate) day: PermitDate,
@@ -42,7 +42,8 @@ impl VerifiedChunk {
     }
 }
 
-/// The points of the chunk that was checked last. The replies to one request share it, so that only the first hashes.
+/// The points of the chunk that was checked last. The replies to one request share this cache, so that only the first
+/// reply hashes to the curve.
 #[derive(Clone, Default)]
 pub(crate) struct SharedPoints(Arc<Mutex<Option<ChunkPoints>>>);
 
@@ -52,11 +53,12 @@ struct ChunkPoints {
 }
 
 impl SharedPoints {
-    /// One for each entry of [`TimePermitRequest::permits_of`].
+    /// One point for each entry of [`TimePermitRequest::permits_of`].
     fn of(&self, request: &TimePermitRequest, chunk: u32, pinned: Suite) -> Arc<[PermitPoint]> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let of = (chunk, pinned);
         last.take_if(|last| last.of != of);
+
         let hash = |(identity, day): (IdentityHex, PermitDate)| {
             let identity = Identity::from_bytes(*identity.as_bytes());
             PermitPoint::hash(suite(pinned), Day::new(day.day_number()), &identity)
@@ -111,6 +113,7 @@ impl Dta {
             recipient: Some(recipient.public()),
             ..request.clone()
         };
+
         let ask = Ask::proven(TIME_PERMITS_PATH, request.to_json(), ProofVersion::V2);
         let mut allowed = self.allow(by, &ask)?;
         let mut headers = std::mem::take(&mut allowed.headers);
@@ -122,6 +125,7 @@ impl Dta {
             headers,
             body: ask.body,
         };
+
         let opened = self.connection.open(message).await?;
         if opened.positive_type() != Some(NDJSON_MEDIA_TYPE) {
             let reply = opened.whole().await?;
@@ -133,6 +137,7 @@ impl Dta {
                 content_type,
             });
         }
+
         Ok(PermitStream {
             dta: Arc::clone(self),
             next: request.first_chunk,
@@ -163,6 +168,7 @@ impl PermitStream {
             Err(DtaError::Http(source)) => return Err(self.cut(Some(source))),
             Err(other) => return Err(other),
         };
+
         let chunk = match line {
             Line::Chunk(chunk) => chunk,
             Line::Broken(claim) => {
@@ -172,6 +178,7 @@ impl PermitStream {
                 });
             }
         };
+
         let content = self.believed(&chunk).await?;
         let chunk = PermitChunk::parse(&content)?;
         let verified = self.check(chunk)?;
@@ -195,6 +202,7 @@ impl PermitStream {
             let fresh = tokio::time::timeout(dta.timeout, dta.fetch_response_key()).await;
             self.response_key = fresh.map_err(|_| DtaError::Timeout(dta.timeout))??;
         }
+
         let sealed = line.verify(&self.context, &self.response_key)?;
         let due = Position {
             number: self.next,
@@ -203,6 +211,7 @@ impl PermitStream {
         if line.position() != due {
             return Err(DtaError::OtherPermits);
         }
+
         Ok(SealedReply::parse(sealed)?.open(&self.recipient, &self.context)?)
     }
 
@@ -212,6 +221,7 @@ impl PermitStream {
         let asked = self.request.key.or(self.key);
         let pin = self.dta.pin(asked, chunk.key, &chunk.commitment)?;
         self.key = Some(chunk.key);
+
         let given = chunk.permits.iter().map(|one| (one.identity, one.day));
         let revoked =
             |identity: &IdentityHex| chunk.revoked.iter().any(|one| one.identity == *identity);
@@ -224,6 +234,7 @@ impl PermitStream {
         if !none_else || !given.eq(expected.filter(|(identity, _)| !revoked(identity))) {
             return Err(DtaError::OtherPermits);
         }
+
         let mut permits = Vec::with_capacity(chunk.permits.len());
         for issued in &chunk.permits {
             permits.push(VerifiedPermit {
@@ -232,6 +243,7 @@ impl PermitStream {
                 permit: UncheckedPermit::from_compressed(issued.share.as_bytes())?,
             });
         }
+
         let points = self.points.of(&self.request, self.next, pin.suite);
         let asked = self.request.permits_of(self.next).zip(points.iter());
         let points =
@@ -245,6 +257,7 @@ impl PermitStream {
                 .check_proof(chunk.proof.as_ref(), chunk.key, &pin, &statements)?;
         }
         drop(statements);
+
         Ok(Verified {
             value: VerifiedChunk {
                 permits,

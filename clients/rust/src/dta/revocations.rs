@@ -36,7 +36,7 @@ impl Dta {
         Ok(RevocationInfo::parse(&self.call(by, ask).await?.body)?)
     }
 
-    /// Fetches all revocations, page by page. Gives up if `too_late` ends before its page has come.
+    /// Fetches all revocations, page by page. Gives up if the future from `too_late` completes before a page arrives.
     pub(crate) async fn revocations<Late: Future<Output = DtaError>>(
         &self,
         by: &By,
@@ -53,6 +53,7 @@ impl Dta {
                 answer = self.call(by, ask) => RevocationList::parse(&answer?.body)?,
                 late = too_late() => return Err(late),
             };
+
             query.after = next_page(number, query.after, &page)?;
             all.named.extend(page.revocations);
             all.unnamed = page.unnamed;

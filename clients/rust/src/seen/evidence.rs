@@ -50,7 +50,8 @@ impl Evidence {
         self.directory.join(FORK)
     }
 
-    /// A file's name says which checkpoint it holds, so that a long list is read at once.
+    /// The file for a pending checkpoint. Its name identifies the checkpoint, so that listing the directory is enough
+    /// to find all of them.
     pub(super) fn file_of(&self, head: TreeHead) -> PathBuf {
         let TreeHead { size, root } = head;
         self.directory.join(format!("{size}-{root}.checkpoint"))
@@ -63,6 +64,7 @@ impl Evidence {
             let (size, root) = (size.parse().ok()?, root.parse().ok()?);
             Some(TreeHead { size, root })
         };
+
         let mut all = Vec::new();
         match fs::read_dir(&self.directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -75,7 +77,7 @@ impl Evidence {
         Ok(all)
     }
 
-    /// Gives each pending checkpoint a file, as far as the directory has room for its occasion.
+    /// Gives each pending checkpoint a file, as far as the limit for its reason allows.
     pub(super) fn set_aside(
         &self,
         locked: &Locked,
@@ -115,11 +117,12 @@ impl Evidence {
         raw::remove_if_there(&self.directory.join(UNPROVED))
     }
 
-    /// Moves all of it into the directory of a log that has ended.
+    /// Moves the evidence directory into the directory of a log that has ended.
     pub(super) fn retire(&self, old_log: &Path) -> io::Result<()> {
         if !self.directory.exists() {
             return Ok(());
         }
+
         // A run that was killed may have moved earlier evidence there.
         let mut places = (1..).map(|number| old_log.join(format!("{EVIDENCE}-{number}")));
         let place = places.find(|place| !place.exists()).unwrap_or_default();
@@ -137,6 +140,7 @@ pub fn checkpoints_in(seen_dir: &Path, origin: &Origin) -> io::Result<Vec<PathBu
     let evidence = Evidence::of(seen_dir, origin);
     let mut all = vec![evidence.refused(), evidence.newest];
     all.retain(|file| file.exists());
+
     match fs::read_dir(evidence.directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         files => {
@@ -147,6 +151,7 @@ pub fn checkpoints_in(seen_dir: &Path, origin: &Origin) -> io::Result<Vec<PathBu
             }
         }
     }
+
     all.sort();
     Ok(all)
 }

@@ -45,7 +45,8 @@ pub(super) enum Occasion {
 }
 
 impl Occasion {
-    /// Whether one more checkpoint may join so many. A full set never evicts, or a D-TA could push out the evidence.
+    /// Whether another checkpoint may join `pending` others. A full set never evicts, or a D-TA could push out the
+    /// evidence.
     pub(super) fn has_room_beside(self, pending: usize) -> bool {
         match self {
             Self::Routine => pending < 1_000,
@@ -55,8 +56,8 @@ impl Occasion {
     }
 }
 
-/// What the client knew at some moment, such as when a request was sent. Replies overtake each other, so each is
-/// compared with that.
+/// What the client knew of a log at some moment, such as when a request was sent. Replies overtake each other, so each
+/// is compared with the baseline of its own request.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Before {
     pub(super) head: Option<TreeHead>,
@@ -64,7 +65,7 @@ pub(crate) struct Before {
     pub(super) old_logs: usize,
 }
 
-/// The newest checkpoint, and all that the files still lack.
+/// The in-memory state of one D-TA's log: the newest checkpoint, and all that the files still lack.
 #[derive(Debug)]
 pub(super) struct Known {
     /// How many old logs there were when the files were read, or `None` before that. With another number, all this is

@@ -23,7 +23,7 @@ use super::known::{Before, Known, Occasion, Signed};
 use super::old_logs::OldLogs;
 use crate::config::DtaPins;
 
-/// Hears why a checkpoint is only in memory.
+/// A callback that is told why a checkpoint could not be saved, and is only in memory.
 pub(crate) type Warn = Arc<dyn Fn(&LogError) + Send + Sync>;
 
 /// Tracks the checkpoints that one D-TA has sent.
@@ -31,7 +31,7 @@ pub(crate) struct SeenLog {
     key: VerifierKey,
     evidence: Evidence,
     known: Mutex<Known>,
-    /// A probe takes any log, and saves nothing.
+    /// A probe accepts any log, and saves nothing.
     is_a_probe: bool,
     warn: OnceLock<Warn>,
 }
@@ -45,6 +45,7 @@ impl SeenLog {
             VerifyingKey::EcdsaP256(point) => VerifierKey::p256(origin.clone(), point)
                 .expect("a parsed key is an uncompressed point"),
         };
+
         let key = of(&pins.node_key)
             .or(pins.more_node_keys.iter().map(of))
             .expect("all the keys have the same origin");
@@ -85,7 +86,7 @@ impl SeenLog {
         &self.evidence.directory
     }
 
-    /// Only the first call counts.
+    /// Sets the callback for checkpoints that cannot be saved. Only the first call counts.
     pub(crate) fn when_unsaved(&self, warn: Warn) {
         self.warn.get_or_init(|| warn);
     }
@@ -116,6 +117,7 @@ impl SeenLog {
             // If this fails again, the next request tries.
             let _ = self.flush(&mut known);
         }
+
         let path = self.evidence.fork();
         if known.fork.is_some() || path.exists() {
             return Err(LogError::Forked { path });
@@ -133,8 +135,8 @@ impl SeenLog {
         lock(&self.known).expect_news(occasion);
     }
 
-    /// Compares a reply's checkpoint with the known one, and keeps the later of the two. Tells one caller a minute that
-    /// a round of proofs is due.
+    /// Compares a reply's checkpoint with the known one, and keeps the later of the two. Returns `true` to one caller a
+    /// minute, when a round of proofs is due.
     pub(crate) fn compare(&self, before: Before, note: &str) -> Result<bool, LogError> {
         let shown = Signed::from(&self.open(note)?);
         if self.is_a_probe {
@@ -169,7 +171,7 @@ impl SeenLog {
         let unreadable = |source| self.cannot_keep(source);
         let mut adopted = Vec::new();
         for path in checkpoints_in(other, self.key.origin()).map_err(unreadable)? {
-            // A key that is no longer pinned may have signed it.
+            // Skip a checkpoint that does not verify: a key that is no longer pinned may have signed it.
             let note = file::read(&path).map_err(unreadable)?;
             adopted.extend(note.and_then(|note| self.open(&note).ok()));
         }
@@ -178,7 +180,8 @@ impl SeenLog {
         for one in &adopted {
             known.set_aside(one.into(), Occasion::NewKey);
         }
-        // They are evidence even if the comparison below refuses one. The end of the next round reports a failed write.
+        // The adopted checkpoints are evidence even if the comparison below refuses one. The end of the next round
+        // reports a failed write.
         let _ = self.flush(&mut known)?;
         drop(known);
 
@@ -254,7 +257,8 @@ impl SeenLog {
         Err(forked())
     }
 
-    /// Returns since when a proof `is_missing`. Fails if a checkpoint is still not saved, so that somebody hears of it.
+    /// If a proof `is_missing`, returns since when. Fails if a checkpoint is still not saved, so that this gets
+    /// reported.
     pub(super) fn end_round(&self, is_missing: bool) -> Result<Option<u64>, LogError> {
         let flushed = self.flush(&mut *self.known()?)?;
         let since = flushed.and_then(|()| {
@@ -269,7 +273,7 @@ impl SeenLog {
     }
 }
 
-/// A log that has begun anew.
+/// Reviewing and accepting a new log.
 impl SeenLog {
     /// How many entries the saved checkpoint covers, and whether it contradicts `shown`.
     pub(crate) fn review(&self, shown: &Checkpoint) -> (Option<u64>, bool) {
@@ -307,14 +311,14 @@ impl SeenLog {
     }
 }
 
-/// The way between the memory and the files.
+/// Synchronising the cache with the files.
 impl SeenLog {
-    /// Locks the memory. Reads it from the files at first, and again once a person has accepted a new log.
+    /// Locks the cache. Loads it from the files at first, and again once a person has accepted a new log.
     fn known(&self) -> Result<MutexGuard<'_, Known>, LogError> {
         let mut known = lock(&self.known);
         if known.old_logs != Some(self.old_logs()) {
             let replaced = OldLogs(&self.evidence).replace_missing(&self.key);
-            // Counting comes first, so that a log that is accepted meanwhile still counts as news.
+            // Count first, so that a log that is accepted meanwhile still causes a reload.
             let old_logs = self.old_logs();
 
             // On a disk that takes no write, the copy stands in for a missing file.
@@ -340,12 +344,13 @@ impl SeenLog {
             Ok(locked) => locked,
             Err(unsaved) => return Ok(Err(unsaved)),
         };
+
         // A person has accepted a new log a moment ago. The next call discards the memory.
         if known.old_logs != Some(self.old_logs()) {
             return Ok(Ok(()));
         }
 
-        // The two differ if a client of 0.4.0 has replaced the first.
+        // The two copies differ if a client of 0.4.0 has replaced the first.
         let newest = self.read_newest()?;
         let latest = file::read(&self.evidence.latest());
         let latest = latest.map_err(|source| self.cannot_keep(source))?;
@@ -399,7 +404,8 @@ impl SeenLog {
             }
         }
 
-        // The packages add files without the lock, so only those go that this process has proved.
+        // The Python and JavaScript packages add files without the lock, so remove only those that this process has
+        // proved.
         for head in &known.proved {
             raw::remove_if_there(&self.evidence.file_of(*head))?;
         }

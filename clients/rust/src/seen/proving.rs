@@ -26,7 +26,7 @@ pub struct Unproved {
 }
 
 impl Unproved {
-    /// After so many seconds, somebody should look into it.
+    /// How many seconds a proof may be missing before somebody should investigate.
     pub const PATIENCE: u64 = 3_600;
 
     /// Whether proofs have been missing for longer than [`Self::PATIENCE`].
@@ -35,7 +35,7 @@ impl Unproved {
     }
 }
 
-/// Asks for the proofs in at most `most_calls` calls of `fetch`, the largest checkpoints first.
+/// Asks for the proofs in at most `max_calls` calls of `fetch`, the largest checkpoints first.
 pub(crate) async fn prove<F>(
     log: &Arc<SeenLog>,
     most_calls: usize,
@@ -45,6 +45,7 @@ where
     F: Future<Output = Result<LogProofs, DtaError>>,
 {
     let (round, kept) = log.blocking(SeenLog::begin_round).await?;
+
     // Each call also proves the checkpoint that the previous call has led to.
     let (mut carried, mut missing) = (None, None);
     for batch in kept.chunks(MAX_PROOF_SIZES - 1).take(most_calls) {
@@ -61,6 +62,7 @@ where
                 break;
             }
         };
+
         let mut extended = Vec::new();
         for head in heads {
             match valid_proof(head, &current, &proofs) {
@@ -79,10 +81,12 @@ where
                 }
             }
         }
+
         carried = (!extended.is_empty()).then(|| current.head()).or(carried);
         log.blocking(move |log| log.give_way(round, &extended, &current))
             .await?;
     }
+
     let is_missing = missing.is_some();
     let since = log.blocking(move |log| log.end_round(is_missing)).await?;
     Ok(since
@@ -90,7 +94,7 @@ where
         .map(|(since, why)| Unproved { since, why }))
 }
 
-/// The proof that `current` begins with some log of the size of `kept`.
+/// The proof that `current` begins with some log of the size of `pending`.
 pub(crate) fn valid_proof<'a>(
     kept: TreeHead,
     current: &Checkpoint,

@@ -1,8 +1,8 @@
 //! The newest response key certificate seen from each D-TA.
 //!
-//! The authority makes a response key in memory at each unlock, and its certificate never expires. A thief of an old
-//! key could sign replies for ever. So the client refuses a certificate older than the one it knew when it asked. The
-//! newest is saved to a file, as signed, because a command like `dta request` is a new process each time.
+//! The authority generates a response key in memory at each unlock, and its certificate never expires. An attacker with
+//! an old key could sign replies for ever. So the client refuses a certificate older than the one it knew when it
+//! asked. The newest is saved to a file, as signed, because a command like `dta request` is a new process each time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -78,7 +78,7 @@ pub(crate) struct SeenResponseKey {
     /// The file with the newest certificate.
     path: PathBuf,
     authority: AuthorityIdHex,
-    /// The keys that may certify it. If all fail, the first key's error is reported.
+    /// The keys that may certify a response key. If all fail, the first key's error is reported.
     node_keys: Vec<VerifyingKey>,
 }
 
@@ -126,6 +126,7 @@ impl SeenResponseKey {
                 path: self.path.clone(),
                 source,
             })?;
+
         // Ignore a saved certificate whose node key is no longer pinned. Nothing certified by that key is accepted
         // anyway.
         let counts = self.certified(&certificate).is_ok();

@@ -27,7 +27,7 @@ const NONCES: usize = 100_000;
 pub struct Impossible {
     pub index: u64,
     pub time: Timestamp,
-    /// Text from the log is quoted and escaped.
+    /// Why the entry is impossible. Text from the log is quoted and escaped.
     pub what: String,
 }
 
@@ -52,7 +52,7 @@ struct Issue {
     operation: &'static str,
     customer: Mark,
     keyid: Mark,
-    /// The key id and nonce, as two marks. A single mark would collide among billions of entries.
+    /// The key id and nonce, as two hashes. A single hash would collide among billions of entries.
     nonce: (Mark, Mark),
     used: Use,
 }
@@ -72,7 +72,7 @@ fn mark(text: impl std::hash::Hash) -> Mark {
     KEY.hash_one(text)
 }
 
-/// The mark of a string as it appears in an entry.
+/// The hash of a string as it appears in an entry, in JSON.
 fn mark_of(text: &str) -> Mark {
     mark(Value::from(text).to_string())
 }
@@ -95,6 +95,7 @@ impl Act {
                 },
             })
         };
+
         let kind = match entry.event {
             "client-share" => issue("client-share"),
             "server-share" => issue("server-share"),
@@ -106,7 +107,7 @@ impl Act {
     }
 }
 
-/// The state that the entries so far describe.
+/// Tracks the state that the entries so far describe, and collects the entries that contradict it.
 #[derive(Default)]
 pub(crate) struct History {
     pub(crate) found: Vec<Impossible>,
@@ -155,6 +156,7 @@ impl History {
                 .ok()
                 .and_then(|event| self.follow(index, event)),
         };
+
         let Some(what) = what else { return };
         self.count += 1;
         if self.found.len() < MOST_TOLD {
@@ -179,12 +181,14 @@ impl History {
             std::mem::swap(young, old);
             young.clear();
         }
+
         let Some(before) = young
             .insert(*nonce, *used)
             .or_else(|| old.get(nonce).copied())
         else {
             return false;
         };
+
         let is_next_chunk = before.chunk.is_some() && before.chunk < used.chunk;
         // A device that lost the reply may send its ticket again.
         let is_same_ticket = used.ticket.is_some() && before.ticket == used.ticket;
@@ -196,6 +200,7 @@ impl History {
         if let Some(what) = self.splits.follow(&event, self.set.as_ref()) {
             return Some(what);
         }
+
         match event {
             Event::CeremonyInit { .. } | Event::CeremonyRecover { .. } if index > 0 => {
                 return Some(
@@ -242,6 +247,7 @@ impl History {
             }
             event => self.registry.follow(event),
         }
+
         None
     }
 
@@ -265,12 +271,14 @@ impl History {
                 in_force.m
             ));
         }
+
         if in_force != set {
             return Some(format!(
                 "unlocked by set {}, which is not the current set",
                 set.set
             ));
         }
+
         let roster = self.rosters.get(&set.set)?;
         let Participant { index, holder } =
             holders.iter().find(|holder| !roster.contains(holder))?;
@@ -326,6 +334,7 @@ impl Registry {
             }
             _ => {}
         }
+
         match self.keys.get(&issue.keyid) {
             None => self.is_complete.then_some("the key was never registered"),
             Some(None) => Some("the key was revoked"),

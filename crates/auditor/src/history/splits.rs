@@ -1,4 +1,5 @@
-//! The rules for splits: no part without an operator, no dealing without M holders, no finish without a part.
+//! The rules for splits. A D-TA stores a threshold share only if an operator joined the split, deals only if M holders
+//! signed, and finishes only if it has a threshold share.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -10,7 +11,7 @@ pub(super) struct Splits {
     joined: Option<HashSet<Hash>>,
     /// The slots that have signed in each split's open session. A dealing uses them up.
     signed: HashMap<Hash, BTreeSet<u8>>,
-    /// The splits that this D-TA has a part from. `None` unless the entries read include every change.
+    /// The splits that gave this D-TA a threshold share. `None` unless the entries read include every change.
     parts: Option<HashSet<Hash>>,
 }
 
@@ -66,6 +67,7 @@ impl Splits {
             }
             _ => {}
         }
+
         None
     }
 }

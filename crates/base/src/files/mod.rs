@@ -160,9 +160,11 @@ pub fn replace_like(path: &Path, contents: &[u8], like: &Path) -> Result<(), Fil
     let facts = like.metadata().map_err(FileError::io("read", like))?;
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let draft = Draft::holding(&path, contents, Privacy::Secret)?;
+
     let _ = std::os::unix::fs::fchown(draft.file(), Some(facts.uid()), Some(facts.gid()));
     let changed = draft.file().set_permissions(facts.permissions());
     changed.map_err(|error| draft.not_written(error))?;
+
     draft.replace()
 }
 
@@ -199,11 +201,13 @@ impl Draft {
             options.write(true).create_new(true).mode(privacy.mode());
             options.open(draft)
         };
+
         let staged = tempfile::Builder::new()
             .prefix(Self::PREFIX)
             .rand_bytes(Self::RANDOM_CHARACTERS)
             .make_in(directory(path), open)
             .map_err(FileError::io("write", path))?;
+
         let path = path.to_owned();
         Ok(Self { staged, path })
     }
@@ -235,6 +239,7 @@ impl Draft {
     /// Finishes like [`create`].
     pub fn create(self) -> Result<(), FileError> {
         self.sync()?;
+
         let Self { staged, path } = self;
         staged
             .persist_noclobber(&path)
@@ -244,6 +249,7 @@ impl Draft {
                 io::ErrorKind::AlreadyExists => FileError::Exists(path.clone()),
                 _ => FileError::io("write", &path)(error),
             })?;
+
         // A caller that is told of a failure must find no file: it may be a secret, and it blocks the next attempt.
         sync_directory(&path).inspect_err(|_| {
             let _ = std::fs::remove_file(&path);
@@ -320,6 +326,7 @@ pub fn check_secret(path: &Path) -> Result<(), FileError> {
     let Ok(facts) = path.metadata() else {
         return Ok(());
     };
+
     let (path, mode) = (path.to_owned(), facts.mode() & 0o777);
     let for_the_group = if facts.uid() == 0 { 0o030 } else { 0o070 };
     if mode & 0o007 != 0 {

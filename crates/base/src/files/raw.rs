@@ -88,6 +88,7 @@ fn make_missing(path: &Path, owner: Owner) -> io::Result<()> {
         Err(_) if path.is_dir() => return Ok(()),
         made => made?,
     }
+
     if let Some((user, group)) = owner.other_than_root(path) {
         lchown(path, Some(user), Some(group))?;
     }
@@ -190,6 +191,7 @@ pub fn open_regular(path: &Path) -> io::Result<File> {
         .read(true)
         .custom_flags(at_once)
         .open(path)?;
+
     let found = file.metadata()?;
     let other = match (found.is_file(), found.is_dir()) {
         (true, _) => return Ok(file),

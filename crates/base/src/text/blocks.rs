@@ -12,7 +12,7 @@ pub struct Block {
     pub label: String,
     /// The content between the BEGIN and END lines, without white space and quoting.
     pub body: Text,
-    /// How many levels of mail quoting it has.
+    /// How many levels of email quoting the block has.
     pub quoted: usize,
     /// Whether the END line is present.
     pub is_whole: bool,
@@ -26,6 +26,7 @@ pub fn blocks(text: &str) -> Vec<Block> {
     let mut pieces = text.split("-BEGIN");
     let mut before = pieces.next().unwrap_or_default();
     let mut line = 1;
+
     let block = |piece| {
         line += before.matches('\n').count();
         let quoted = before
@@ -37,6 +38,7 @@ pub fn blocks(text: &str) -> Vec<Block> {
         before = piece;
         Block::read(piece, line, quoted)
     };
+
     pieces.take(MOST_BLOCKS).filter_map(block).collect()
 }
 
@@ -63,11 +65,13 @@ impl Block {
     fn read(piece: &str, line: usize, quoted: usize) -> Option<Self> {
         let (label, rest) = split_label(piece)?;
         let (inside, end) = rest.split_once("-END").unwrap_or((rest, ""));
+
         // Detect a mail saved as quoted-printable. `=3D` cannot occur otherwise: base64 has no digit after `=`, and our
         // checksums have no capitals.
         let is_quoted_printable = inside.contains("=3D");
         let mut body = Text::new(String::with_capacity(inside.len()));
         let mut damaged_line = None;
+
         for (number, line) in (line..).zip(inside.trim_matches('-').lines().map(unquoted)) {
             let start = body.len();
             for word in line.split_whitespace() {
@@ -80,10 +84,12 @@ impl Block {
                     false => body.push_str(word),
                 }
             }
+
             if body[start..].contains(|c: char| !c.is_ascii_alphanumeric() && !"+/=".contains(c)) {
                 damaged_line.get_or_insert(number);
             }
         }
+
         let is_whole = split_label(end).is_some_and(|(last, _)| last == label);
         Some(Self {
             label,
@@ -100,12 +106,14 @@ impl Block {
             2 * (self.body.len() + self.label.len()) + 64,
         ));
         pem.extend(["-----BEGIN ", &self.label, "-----"]);
+
         for (at, character) in self.body.chars().enumerate() {
             if at % 64 == 0 {
                 pem.push('\n');
             }
             pem.push(character);
         }
+
         if self.is_whole {
             pem.extend(["\n-----END ", &self.label, "-----\n"]);
         }

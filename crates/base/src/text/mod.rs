@@ -1,6 +1,6 @@
 //! The shared reader for texts that people supply.
 //!
-//! Such a text may have passed through mail, Notepad, a word processor or a password manager. [`decode`] undoes the
+//! Such a text may have passed through email, Notepad, a word processor or a password manager. [`decode`] undoes the
 //! encoding, [`tidy`] repairs lines and punctuation, and [`blocks()`] and [`unwrapped_json`] undo the wrapping. None of
 //! this makes a text trustworthy: callers check signatures and checksums on the result.
 //!
@@ -35,11 +35,13 @@ pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Zeroizing<Vec<u8>>> {
             format!("it has more than {limit} bytes"),
         )
     };
+
     let file = File::open(path)?;
     let length = file.metadata()?.len();
     if length > limit {
         return Err(too_long());
     }
+
     // A pipe reports no length. The margin is large enough for a secret read from a pipe.
     let mut bytes = Zeroizing::new(Vec::with_capacity(
         usize::try_from(length).unwrap_or(0) + 16 * 1024,
@@ -69,6 +71,7 @@ pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
         _ => Encoding::for_bom(bytes)
             .unwrap_or_else(|| (str::from_utf8(bytes).map_or(WINDOWS_1252, |_| UTF_8), 0)),
     };
+
     let mut decoder = encoding.new_decoder_without_bom_handling();
     let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
     let mut text = Text::new(String::with_capacity(room.unwrap_or_default()));
@@ -89,6 +92,7 @@ pub fn tidy(text: &str) -> Text {
             .flat_map(|line| line.trim_end().split('\r'))
             .map(str::trim_end)
     };
+
     let is_quoted = lines().all(|line| line.is_empty() || line.starts_with('>'));
     let mut tidy = Text::new(String::with_capacity(plain.len() + 1));
     for line in lines() {
@@ -125,12 +129,14 @@ pub fn unwrapped_json(text: &str) -> Text {
     if serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
         return Text::new(text.to_owned());
     }
+
     let text = tidy(text);
     let lines: Vec<_> = text
         .lines()
         .map(unquoted)
         .filter(|line| !line.is_empty())
         .collect();
+
     let first = lines
         .iter()
         .position(|line| line.starts_with('{') || line.starts_with("[{"))
@@ -140,6 +146,7 @@ pub fn unwrapped_json(text: &str) -> Text {
         .iter()
         .rposition(|line| line.ends_with('}') || line.ends_with("}]"));
     let lines = end.map_or(lines, |last| &lines[..=last]);
+
     let width = |line: &str| line.chars().count();
     let margin = lines.iter().map(|line| width(line)).max();
     let mut json = Text::new(String::with_capacity(text.len()));

@@ -149,12 +149,14 @@ pub fn is_ended_on_purpose() -> Result<bool, ConsoleError> {
     if !OTHERS_HAVE_FINISHED.load(Ordering::Relaxed) {
         return Ok(true);
     }
+
     // No echo: a person who mistyped a passphrase may still be typing it.
     let _modes = Modes::set(Echo::Off);
     note("\nThat would stop this command. Those who have finished may have to come again.\n");
     note("Press Enter to continue. To stop, the operator types end: ");
     let answer = read_line().map(Zeroizing::new);
     note("\n");
+
     match answer {
         Ok(word) => Ok(word.trim().eq_ignore_ascii_case("end")),
         Err(ConsoleError::BrokenOff | ConsoleError::NotText) => Ok(false),
@@ -176,6 +178,7 @@ pub fn ask_secret(prompt: &str, needed: Needed) -> Result<String, ConsoleError> 
         if !text.trim().contains(char::is_control) {
             return Ok(std::mem::take(&mut text));
         }
+
         complain(
             &"the input has a control character, such as that of an arrow key",
             Some("type it again, and correct mistakes only with Backspace"),
@@ -201,6 +204,7 @@ pub fn ask_token_pin(prompt: &str, needed: Needed) -> Result<Zeroizing<String>, 
         {
             return Ok(pin);
         }
+
         complain(
             &"the PIN is empty, or the two entries differ",
             Some("enter it again; neither entry was sent to the token"),
@@ -255,6 +259,7 @@ fn show(bytes: &[u8]) {
     if is_output_unseen() {
         let _ = io::stderr().write_all(bytes);
     }
+
     let _ = if ASIDE.load(Ordering::Relaxed) {
         let mut out = io::stderr().lock();
         out.write_all(bytes).and_then(|()| out.flush())
@@ -308,6 +313,7 @@ pub fn wrapped(head: &str, text: &str) -> Vec<String> {
             lines.push(format!("{indent}{word} "));
         }
     }
+
     lines
         .iter()
         .map(|line| line.trim_end().to_owned())
@@ -351,12 +357,14 @@ pub fn clear() {
     let Some(rows) = rows() else {
         return;
     };
+
     if is_plain() {
         let rows = if rows == 0 { LINES_OF_A_SCREEN } else { rows };
         say(&"\n".repeat(usize::from(rows)));
     } else {
         show(b"\x1b[H\x1b[2J\x1b[3J");
     }
+
     if is_rehearsed() {
         say("REHEARSAL: nothing here is kept.");
     }
@@ -380,15 +388,19 @@ impl Modes {
         let before = tcgetattr(io::stdin()).ok()?;
         survive_hang_up();
         let held = Held::begin();
+
         let mut modes = before.clone();
         let local = &mut modes.local_modes;
         local.set(LocalModes::ECHO, echo == Echo::On);
         local.insert(LocalModes::ICANON);
         local.remove(LocalModes::ISIG);
         modes.input_modes.insert(InputModes::ICRNL);
+
+        // The interrupt key ends the line instead of raising a signal.
         let interrupt = modes.special_codes[SpecialCodeIndex::VINTR];
         modes.special_codes[SpecialCodeIndex::VEOL] = interrupt;
         modes.special_codes[SpecialCodeIndex::VEOF] = DISABLED;
+
         tcsetattr(io::stdin(), OptionalActions::Now, &modes).ok()?;
         Some(Self {
             before,
@@ -412,6 +424,7 @@ pub fn heed_interrupt() -> Result<(), ConsoleError> {
     if tcgetattr(&stdin).map_or(true, raises) {
         return Ok(());
     }
+
     let mut typed = [PollFd::new(&stdin, PollFlags::IN)];
     match poll(&mut typed, Some(&Timespec::default())) {
         Ok(0) | Err(_) => Ok(()),
@@ -439,6 +452,7 @@ fn read_line() -> Result<String, ConsoleError> {
         .map(|modes| modes.special_codes[SpecialCodeIndex::VEOL])
         .ok()
         .filter(|code| *code != 0);
+
     let mut line = Zeroizing::new(Vec::with_capacity(LONGEST_LINE));
     loop {
         signals::wait_for_input()?;
@@ -455,6 +469,7 @@ fn read_line() -> Result<String, ConsoleError> {
             Err(error) => return Err(ConsoleError::Terminal(error.into())),
         }
     }
+
     let text = std::str::from_utf8(&line).map_err(|_| ConsoleError::NotText)?;
     // Allocate the exact length, so that converting it to a secret leaves no copy behind.
     Ok(text.to_owned())

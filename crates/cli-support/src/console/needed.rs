@@ -3,9 +3,9 @@
 /// An input, and how to supply it without a prompt.
 #[derive(Clone, Copy, Debug)]
 pub struct Needed {
-    /// Such as `a passphrase`.
+    /// The input's description, such as `a passphrase`.
     pub what: &'static str,
-    /// Such as `pass --passphrase-file`.
+    /// How to supply the input without a prompt, such as `pass --passphrase-file`.
     pub instead: &'static str,
 }
 

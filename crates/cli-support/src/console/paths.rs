@@ -10,11 +10,13 @@ pub(super) fn resolve(typed: &str, home: Option<&Path>) -> Result<String, Vec<St
     if Path::new(typed).exists() {
         return Ok(typed.to_owned());
     }
+
     let tidy = base::text::tidy(typed);
     let path = match shlex::split(&tidy).as_deref() {
         Some([word]) => word.clone(),
         _ => tidy.trim().to_owned(),
     };
+
     let path = match (
         path.strip_prefix("~/").or(path.strip_prefix("$HOME/")),
         home,
@@ -22,9 +24,11 @@ pub(super) fn resolve(typed: &str, home: Option<&Path>) -> Result<String, Vec<St
         (Some(rest), Some(home)) => home.join(rest).to_string_lossy().into_owned(),
         _ => path,
     };
+
     if !path.contains(['*', '?']) {
         return Ok(path);
     }
+
     let found = glob::glob(&path)
         .into_iter()
         .flatten()

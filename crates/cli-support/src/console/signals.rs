@@ -34,11 +34,13 @@ impl Signals {
             Arc::new(AtomicBool::new(false)),
             Arc::new(AtomicBool::new(true)),
         );
+
         for signal in [SIGTERM, SIGINT, SIGQUIT] {
             flag::register_conditional_default(signal, Arc::clone(&free))?;
             flag::register(signal, Arc::clone(&heard))?;
             low_level::pipe::register(signal, wakes.try_clone()?)?;
         }
+
         Ok(Self { heard, free, woken })
     }
 }
@@ -76,11 +78,13 @@ pub(super) fn wait_for_input() -> Result<(), ConsoleError> {
     let Some(signals) = signals() else {
         return Ok(());
     };
+
     let input = io::stdin();
     loop {
         if signals.heard.load(Ordering::SeqCst) {
             return Err(ConsoleError::Signalled);
         }
+
         let wanted = PollFlags::IN;
         let mut either = [
             PollFd::new(&input, wanted),

@@ -70,7 +70,7 @@ impl HolderSecrets {
     /// Atomically re-encrypts the key file at `path` with a new passphrase. A link to the file stays a link.
     pub fn rewrite(&self, path: &Path, passphrase: &Passphrase) -> Result<(), HolderSecretsError> {
         let sealed = self.to_file(passphrase);
-        // This may be the only copy, so check that the new file opens before replacing the old one.
+        // This may be the only copy, so check that the new file decrypts before replacing the old one.
         leaving_no_trace(|| key::unseal(path, &sealed, passphrase.secret()))?;
 
         let target = path.canonicalize().map_err(|source| FileError::Io {
@@ -122,6 +122,7 @@ impl SharePin {
 fn first_line(path: &Path) -> Result<String, PassphraseError> {
     let bytes = files::read_secret(path, LONGEST_PASSPHRASE_FILE)?;
     let decoded = text::decode(&bytes).map_err(|_| PassphraseError::NotText)?;
+
     // An older key may have been created from this file with its byte order mark included.
     let mark = if bytes.starts_with("\u{feff}".as_bytes()) {
         "\u{feff}"

@@ -1,7 +1,8 @@
-//! The signing seed of a key file of version 2, which only the holder's hardware key opens.
+//! The signing seed of a key file of version 2, which only the holder's hardware key decrypts.
 //!
-//! It is an armoured age file for the holder's recipient, in base64 once more so that it fits on one line. The plaintext
-//! is [`LABEL`] and the 32 bytes. The label keeps the seed apart from the shares that the same hardware opens.
+//! The seed is stored as an armoured age file for the holder's recipient, in base64 once more so that it fits on one
+//! line. The plaintext is [`LABEL`] and the 32 bytes. The label keeps the seed apart from the shares that the same
+//! hardware decrypts.
 
 use std::path::Path;
 
@@ -16,7 +17,7 @@ use super::sharefile::{self, ShareFileError};
 
 const LABEL: &[u8] = b"dta holder seed v1\n";
 
-/// Seals the seed to the key's own recipient, and checks that the hardware opens it.
+/// Encrypts the seed to the key's own recipient, and checks that the hardware decrypts it.
 pub(super) fn seal(seed: &[u8; 32], key: &HolderSecrets) -> Result<String, ShareFileError> {
     let plaintext = Zeroizing::new([LABEL, seed].concat());
     let called = Path::new("the signing key");
@@ -25,7 +26,7 @@ pub(super) fn seal(seed: &[u8; 32], key: &HolderSecrets) -> Result<String, Share
     Ok(STANDARD.encode(sealed))
 }
 
-/// Has the hardware open the seed in the key file `path`.
+/// Has the hardware decrypt the seed in the key file `path`.
 pub(super) fn open(
     sealed: &str,
     identity: &OwnIdentity,

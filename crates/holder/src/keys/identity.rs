@@ -1,4 +1,4 @@
-//! The identity that opens a holder's shares: an age X25519 identity, or an age plugin identity for a hardware key.
+//! The identity that decrypts a holder's shares: an age X25519 identity, or an age plugin identity for a hardware key.
 
 use std::sync::OnceLock;
 
@@ -29,6 +29,7 @@ impl PluginIdentity {
         if !recipient.is_hardware() || recipient.plugin().is_some_and(|name| name != plugin) {
             return Err("the identity and the recipient do not belong to the same age plugin");
         }
+
         Ok(Self {
             plugin,
             identity: identity.to_owned(),
@@ -94,7 +95,7 @@ pub struct PluginDialogue {
 pub(super) static DIALOGUE: OnceLock<PluginDialogue> = OnceLock::new();
 
 impl PluginDialogue {
-    /// Installs this dialogue for all plugins in the process. Until then, their prompts get no answer.
+    /// Installs these prompts for all plugins in the process. Until then, a plugin's questions get no answer.
     pub fn install(self) {
         DIALOGUE.get_or_init(|| self);
     }

@@ -41,12 +41,12 @@ const WORK_FACTOR: u8 = 18;
 pub(super) const CHEAP_WORK_FACTOR: u8 = 2;
 /// Files that demand more than N = 2^20 are refused, as an attempt to tie up the machine.
 const MOST_WORK: u8 = 20;
-/// Room for a post-quantum recipient, the identity of its plugin, and a seed that is sealed to it.
+/// Room for a post-quantum recipient, the identity of its plugin, and a seed that is encrypted to it.
 const LONGEST_PLAINTEXT: usize = 24 * 1024;
 
 /// A holder's decrypted key. Zeroised on drop; `Debug` prints only the name.
 ///
-/// It opens shares. It signs only through an [`Agreed`].
+/// The key decrypts shares. It signs only through an [`Agreed`].
 pub struct HolderSecrets {
     public: HolderPublic,
     identity: OwnIdentity,
@@ -65,7 +65,7 @@ pub enum HolderSecretsError {
     File(#[from] FileError),
     #[error("{} is not a holder key file", .0.display())]
     NotAKeyFile(PathBuf),
-    /// An age file sealed to a recipient, such as a share.
+    /// An age file encrypted to a recipient, such as a share.
     #[error("{} is not a holder key file: it is sealed to a key, not to a passphrase (it may be a share)", .0.display())]
     SealedToAKey(PathBuf),
     #[error("wrong passphrase for {}", .0.display())]
@@ -81,7 +81,7 @@ pub enum HolderSecretsError {
     },
     #[error("{} was made with another hardware key", .0.display())]
     OtherHardware(PathBuf),
-    /// The signing key is sealed to a hardware key, which is away.
+    /// The signing key is encrypted to a hardware key, which is not available.
     #[error("{} needs its hardware key", path.display())]
     Hardware {
         path: PathBuf,
@@ -138,8 +138,8 @@ impl HolderSecrets {
         })
     }
 
-    /// Generates a signing key for the holder `name`, whose shares are sealed to a hardware key. Before such a key is
-    /// written, it should be [`guarded`](Self::guarded).
+    /// Generates a signing key for the holder `name`, whose shares are encrypted to a hardware key. Call
+    /// [`Self::guarded`] before writing such a key.
     pub fn generate_with(
         name: &HolderName,
         identity: PluginIdentity,
@@ -155,10 +155,10 @@ impl HolderSecrets {
         Ok(Self::from_parts(name.clone(), identity, signing))
     }
 
-    /// Seals the signing key to the hardware key, so that the key file alone signs nothing.
+    /// Encrypts the signing key to the hardware key, so that the key file alone signs nothing.
     ///
     /// # Errors
-    /// When the plugin is missing, or the hardware key does not open what was sealed to its recipient.
+    /// When the plugin is missing, or the hardware key does not decrypt what was encrypted to its recipient.
     pub fn guarded(mut self) -> Result<Self, ShareFileError> {
         let sealed = leaving_no_trace(|| guarded_seed::seal(self.signing.seed(), &self))?;
         self.guarded_seed = Some(sealed);
@@ -186,12 +186,12 @@ impl HolderSecrets {
             .expect("sealing to a passphrase writes only to memory")
     }
 
-    /// Checks that `sealed` is a key file, as far as possible without the passphrase. `path` names it in errors.
+    /// Checks that the bytes are a key file, as far as possible without the passphrase. `path` names it in errors.
     pub fn check_file(path: &Path, sealed: &[u8]) -> Result<(), HolderSecretsError> {
         decryptor(path, sealed).map(drop)
     }
 
-    /// Opens the contents of the key file `path`. A file of version 2 needs its hardware key too.
+    /// Decrypts the contents of the key file `path`. A file of version 2 needs its hardware key too.
     ///
     /// # Errors
     /// When the file is damaged or not a key file, or the passphrase is wrong.
@@ -303,7 +303,7 @@ impl HolderSecrets {
 }
 
 impl<M> Agreed<'_, M> {
-    /// The key that signs the matter. There is no other way to a holder's signing key.
+    /// The key that signs what the holder has agreed to. There is no other way to a holder's signing key.
     #[must_use]
     pub fn signing_key(&self) -> &HolderSigningKey {
         &self.key().signing
@@ -311,7 +311,7 @@ impl<M> Agreed<'_, M> {
 }
 
 impl Drop for HolderSecrets {
-    /// The key's last use was a signature, somewhere below the frame of whoever owns it.
+    /// Wipes the stack: the key's last use was a signature, somewhere below the frame of whoever owns it.
     fn drop(&mut self) {
         stack::wipe();
     }
@@ -336,6 +336,7 @@ fn seal(plaintext: &str, passphrase: &Passphrase, work: u8) -> std::io::Result<V
     let encryptor =
         age::Encryptor::with_recipients(std::iter::once(&recipient as &dyn age::Recipient))
             .map_err(std::io::Error::other)?;
+
     let armor = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
     let mut writer = encryptor.wrap_output(armor)?;
     writer.write_all(plaintext.as_bytes())?;
@@ -356,6 +357,7 @@ fn decryptor<'s>(
             false => HolderSecretsError::NotAKeyFile(path.to_owned()),
         }
     })?;
+
     if decryptor.is_scrypt() {
         Ok(decryptor)
     } else {
@@ -370,6 +372,7 @@ pub(super) fn unseal(
 ) -> Result<Zeroizing<Vec<u8>>, HolderSecretsError> {
     let decryptor = decryptor(path, sealed)?;
     let path = || path.to_owned();
+
     let mut identity = age::scrypt::Identity::new(passphrase);
     identity.set_max_work_factor(MOST_WORK);
     let reader = decryptor
@@ -387,6 +390,7 @@ pub(super) fn unseal(
             }
             _ => HolderSecretsError::WrongPassphrase(path()),
         })?;
+
     let mut plaintext = Zeroizing::new(Vec::with_capacity(LONGEST_PLAINTEXT + 1));
     reader
         .take(LONGEST_PLAINTEXT as u64 + 1)
@@ -467,7 +471,7 @@ fn parse_lines(
     Ok((name, identity, seed))
 }
 
-/// The error for a key file whose sealed seed did not open.
+/// The error for a key file whose hardware-bound seed could not be decrypted.
 fn needs_hardware(path: &Path, error: ShareFileError) -> HolderSecretsError {
     let path = path.to_owned();
     match error {

@@ -1,7 +1,7 @@
 //! A holder's secrets: the key file, share files, and the passphrases and PINs that protect them.
 //!
-//! The key file `NAME.holder` ([`HolderSecrets`]) has an age identity that opens shares and an Ed25519 key that signs for
-//! the holder.
+//! The key file `NAME.holder` ([`HolderSecrets`]) has an age identity that decrypts shares and an Ed25519 key that
+//! signs for the holder.
 
 pub(crate) mod cheap;
 #[cfg(unix)]

@@ -91,17 +91,20 @@ impl Passphrase {
         if characters.len() < SHORTEST {
             return Err(PassphraseError::Short(characters.len()));
         }
+
         let mut different = Zeroizing::new(characters.to_vec());
         different.sort_unstable();
         different.dedup();
         if different.len() < FEWEST_DIFFERENT {
             return Err(PassphraseError::Monotonous(different.len()));
         }
+
         let lower = Zeroizing::new(passphrase.expose().to_lowercase());
         let rest = Zeroizing::new(lower.replace(&name.to_lowercase(), ""));
         if rest.chars().count() < SHORTEST / 2 {
             return Err(PassphraseError::Name);
         }
+
         Ok(passphrase)
     }
 
@@ -116,7 +119,7 @@ impl Passphrase {
         Self(collect(self.visible().nfc()))
     }
 
-    /// The distinct spellings to try when opening a file. Systems encode `ü` differently, and older files used the
+    /// The distinct encodings to try when decrypting a file. Systems encode `ü` differently, and older files used the
     /// passphrase without normalising it, and with a terminal's marks if it was pasted.
     pub(crate) fn spellings(&self) -> Vec<SecretString> {
         let mut spellings = vec![self.normalised().0];

@@ -1,9 +1,9 @@
-//! The PIN or passphrase that protects one copy of a share, as on a PED key. It is a second layer inside the sealed
+//! The PIN or passphrase that protects one copy of a share, as on a PED key. It is a second layer inside the encrypted
 //! file.
 //!
 //! A PIN of 4 to 48 digits is only a confirmation. It stops a share from being entered by mistake, or by somebody who
-//! finds it. A thief with both the file and the holder's key can try all short PINs; only a passphrase protects against
-//! that. Both go through Argon2id. The layer, version 1 (integers big endian):
+//! finds it. An attacker with both the file and the holder's key can try all short PINs; only a passphrase protects
+//! against that. Both go through Argon2id. The layer, version 1 (integers big endian):
 //!
 //! | offset | bytes | what |
 //! |---|---|---|
@@ -107,6 +107,7 @@ impl SharePin {
         if !is_digits(&entered) {
             return Ok(Self(Passphrase::chosen(entered.expose().to_owned(), name)?));
         }
+
         if (FEWEST_DIGITS..=MOST_DIGITS).contains(&digits) {
             Ok(Self(entered))
         } else {
@@ -195,6 +196,7 @@ impl PinCost {
                 counted(self.lanes, "lane")
             ))
         };
+
         if self.kib > most.kib || self.passes > most.passes || self.lanes > most.lanes {
             return Err(refused());
         }
@@ -210,12 +212,14 @@ pub fn seal(encoded: &[u8], pin: &SharePin, cost: PinCost) -> Result<Vec<u8>, Pi
     let (_, secret) = ShareHeader::decode_prefix(encoded)?;
     let mut fresh = [0; SALT_BYTES + NONCE_BYTES];
     getrandom::fill(&mut fresh).map_err(|_| PinError::System("no random numbers"))?;
+
     let mut layer = vec![ARGON2ID];
     layer.extend_from_slice(&cost.kib.to_be_bytes());
     layer.extend_from_slice(&cost.passes.to_be_bytes());
     layer.push(cost.lanes);
     layer.extend_from_slice(&fresh);
     layer.extend_from_slice(&encoded[..encoded.len() - secret.len()]);
+
     let mut sealed = Zeroizing::new(Vec::with_capacity(secret.len() + CIPHERTEXT_BYTES));
     sealed.extend_from_slice(secret);
     let (salt, nonce) = fresh.split_at(SALT_BYTES);
@@ -254,6 +258,7 @@ impl PinnedShare {
         let word = |at: usize| {
             u32::from_be_bytes([prefix[at], prefix[at + 1], prefix[at + 2], prefix[at + 3]])
         };
+
         if prefix[0] != ARGON2ID {
             return Err(PinError::Cost(format!("function {}", prefix[0])));
         }
@@ -263,10 +268,12 @@ impl PinnedShare {
             lanes: prefix[9],
         };
         cost.params()?;
+
         let (header, ciphertext) = ShareHeader::decode_prefix(rest)?;
         if ciphertext.len() != CIPHERTEXT_BYTES {
             return Err(length);
         }
+
         Ok(Self {
             header,
             cost,
@@ -298,6 +305,7 @@ impl PinnedShare {
                 return Ok(Ok([&public[PREFIX_BYTES..], &secret].concat().into()));
             }
         }
+
         Ok(Err(WrongPin))
     }
 }

@@ -8,7 +8,7 @@ use operator_protocol::holder::{ShareRecipient, encrypt_and_armor};
 use super::identity::{DIALOGUE, MissingPlugin};
 use super::sharefile::ShareFileError;
 
-/// Has the plugin `name` seal `plaintext` to its recipient, as an armoured age file.
+/// Has the plugin `name` encrypt `plaintext` to its recipient, as an armoured age file.
 pub(super) fn seal(
     name: &str,
     recipient: &ShareRecipient,
@@ -23,14 +23,14 @@ pub(super) fn seal(
     encrypt_and_armor(&plugin, plaintext).map_err(|why| failed(&why))
 }
 
-/// The plugin `name`, which opens what is sealed to this identity.
+/// The plugin `name`, which decrypts what is encrypted to this identity.
 pub(super) fn opener(name: &str, identity: &str) -> Result<Box<dyn age::Identity>, MissingPlugin> {
     let identity = identity.parse().ok();
     let plugin = IdentityPluginV1::new(name, identity.as_slice(), ToTheHolder);
     Ok(Box::new(plugin.map_err(|_| MissingPlugin::called(name))?))
 }
 
-/// Adapts the installed dialogue to age's callbacks.
+/// Adapts the installed prompts to age's callbacks.
 #[derive(Clone, Copy)]
 struct ToTheHolder;
 

@@ -3,7 +3,7 @@
 //! A ceremony at one terminal opens one holder's key after another in the same process. The keys lie on the heap, and are
 //! wiped when a turn ends. But each function that has worked with a key has left parts of it in its frame.
 
-/// Well above the deepest call into age, also without optimisation.
+/// How many bytes of stack are wiped: well above the deepest call into age, also without optimisation.
 const DEEPEST: usize = 256 * 1024;
 
 /// Runs `work`, and then wipes the stack that it has used. Its result must keep any secret on the heap.

@@ -1,4 +1,4 @@
-//! The holder's side of a [`OneTimeKey`]: makes it, and opens the new share with it.
+//! The holder's side of a [`OneTimeKey`]: generates it, and decrypts the new share with it.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use quorum::{ManifestHash, Version1};
 use crate::keys::sharefile::{self, OpenedShare, ShareFileError, Unsealed};
 use crate::keys::{HolderSecrets, leaving_no_trace};
 
-/// Makes a key for the reshare that leads to `manifest`, and checks that the hardware key opens it.
+/// Generates a key for the reshare that leads to `manifest`, and checks that the hardware key decrypts it.
 pub fn make_one_time_key(
     manifest: ManifestHash,
     holder: &HolderSecrets,
@@ -18,12 +18,14 @@ pub fn make_one_time_key(
     let identity = age::x25519::Identity::generate();
     let secret = identity.to_string();
     let public = holder.public();
+
     let sealed = sharefile::seal_and_open(
         secret.expose_secret().as_bytes(),
         &public.recipient,
         holder,
         Path::new("the one-time key"),
     )?;
+
     Ok(OneTimeKey {
         v: Version1,
         manifest,
@@ -33,7 +35,7 @@ pub fn make_one_time_key(
     })
 }
 
-/// Opens an entry of a request's `shares` with its holder's key.
+/// Decrypts an entry of a request's `shares` with its holder's key.
 ///
 /// # Errors
 /// When it is damaged or another holder's, or the holder's plugin fails.
@@ -43,6 +45,7 @@ pub fn open_new_share(sealed: &str, holder: &HolderSecrets) -> Result<OpenedShar
     let (Some(key), share) = split_new_share(sealed) else {
         return sharefile::open_text(sealed, &called, holder);
     };
+
     let path = Path::new(&called);
     let secret = sharefile::decrypt(path, key.as_bytes(), holder)?;
     let plaintext = leaving_no_trace(|| {
@@ -55,5 +58,6 @@ pub fn open_new_share(sealed: &str, holder: &HolderSecrets) -> Result<OpenedShar
         })?;
         sharefile::decrypt_with(path, share.as_bytes(), &identity, name)
     })?;
+
     Unsealed::parse(&plaintext, path)?.without_pin()
 }

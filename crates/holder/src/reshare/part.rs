@@ -1,9 +1,9 @@
-//! One holder's part in a reshare, at the operator's terminal or elsewhere: what the holder is shown, and what they then
-//! sign.
+//! One holder's role in a reshare, at the operator's terminal or elsewhere: what the holder is shown, and what they
+//! then sign.
 //!
-//! A holder consents to a key only if it is her own, is in force already, or its owner has read her its words.
-//! [`Proposed::part_of`] checks her own entries, and [`UnheardPart::heard`] everybody else's. Only the resulting [`Part`]
-//! can be agreed to.
+//! A holder consents to a key only if it is her own, is in force already, or its owner has read her its fingerprint.
+//! [`Proposed::part_of`] checks her own entries, and [`UnheardPart::heard`] everybody else's. Only the resulting
+//! [`Part`] can be agreed to.
 
 use std::path::Path;
 
@@ -48,7 +48,7 @@ pub struct Part<'a> {
     pub recognised: Recognised<'a>,
     /// The old share, with which the holder consents.
     old: Option<Answerable<'a>>,
-    /// Whether the authority waits for this holder's one-time key before it seals the new shares.
+    /// Whether the authority waits for this holder's one-time key before it encrypts the new shares.
     pub brings_key: bool,
     /// The new slots that the holder takes in this turn.
     pub new: Vec<(SetKind, &'a Holder)>,
@@ -58,7 +58,7 @@ pub struct Part<'a> {
     tagged: Vec<Person>,
 }
 
-/// A holder's part, before she has typed the other people's words.
+/// A holder's role, before she has typed the other people's fingerprints.
 pub struct UnheardPart<'a> {
     part: Part<'a>,
     to_hear: Vec<Person>,
@@ -82,6 +82,7 @@ pub fn vet<'a>(
 ) -> Result<Vetted<'a>> {
     let ChangeRequest { session, chain, .. } = request;
     let purpose = SessionPurpose::Reshare;
+
     let examine = |share| {
         examine(Question {
             session,
@@ -94,6 +95,7 @@ pub fn vet<'a>(
         })
     };
     let old = share.map(examine).transpose()?;
+
     let recognised = match &old {
         Some(old) => *old.recognised(),
         None => recognise(Asked {
@@ -105,6 +107,7 @@ pub fn vet<'a>(
         })?
         .named_by_plan(holder),
     };
+
     Ok(Vetted {
         holder,
         recognised,
@@ -113,13 +116,14 @@ pub fn vet<'a>(
 }
 
 impl<'a> Proposed<'a> {
-    /// The part of this holder, who is also asked to waive the new holders with these names.
+    /// The role of this holder, who is also asked to waive the new holders with these names.
     pub fn part_of(self, vetted: Vetted<'a>, waived: &[String]) -> Result<UnheardPart<'a>> {
         let Vetted {
             holder,
             recognised,
             old,
         } = vetted;
+
         let tagged = self.check_own_entries(holder)?;
         let to_hear = if old.is_some() {
             self.unknown_to(holder.public())
@@ -131,6 +135,7 @@ impl<'a> Proposed<'a> {
         let own: Vec<_> = slots
             .filter(|(_, to, _)| to.sign_key == holder.public().sign_key)
             .collect();
+
         let part = Part {
             proposed: self,
             recognised,
@@ -143,6 +148,7 @@ impl<'a> Proposed<'a> {
                 .collect::<Result<_>>()?,
             tagged,
         };
+
         if part.is_empty() && self.has_namesake_of(holder.public()) {
             return Err(refused(format!(
                 "the plan has another key under the name {}",
@@ -150,6 +156,7 @@ impl<'a> Proposed<'a> {
             ))
             .remedy_is("if you have made that key, use it; otherwise call the other holders"));
         }
+
         Ok(UnheardPart { part, to_hear })
     }
 
@@ -159,8 +166,8 @@ impl<'a> Proposed<'a> {
         holders.any(|entry| entry.name == reader.name && entry.sign_key != reader.sign_key)
     }
 
-    /// Refuses an entry that has the holder's signing key and somebody else's recipient. That her share opens proves
-    /// nothing, because whoever has read it can seal it again. Returns her entries with the tagged form of her key.
+    /// Refuses an entry that has the holder's signing key and somebody else's recipient. That her share decrypts proves
+    /// nothing, because whoever has read it can encrypt it again. Returns her entries with the tagged form of her key.
     fn check_own_entries(self, holder: &HolderSecrets) -> Result<Vec<Person>> {
         let own = holder.public();
         let not_hers = || {
@@ -184,6 +191,7 @@ impl<'a> Proposed<'a> {
                 Err(error) => return Err(error.into()),
             }
         }
+
         Ok(tagged)
     }
 
@@ -215,7 +223,7 @@ impl<'a> Proposed<'a> {
 }
 
 impl<'a> UnheardPart<'a> {
-    /// The people whose words the holder must type. A holder who does not consent types none.
+    /// The people whose fingerprints the holder must type. A holder who does not consent types none.
     #[must_use]
     pub fn to_hear(&self) -> &[Person] {
         &self.to_hear
@@ -227,14 +235,14 @@ impl<'a> UnheardPart<'a> {
         Person::all_in(self.part.proposed.plan)
     }
 
-    /// What the holder reads before she types. The people whom she calls may be waiting for her own words.
+    /// What the holder reads before she types. The people whom she calls may be waiting for her own fingerprint.
     #[must_use]
     pub fn instructions(&self) -> Vec<Line> {
         let own = self.part.tagged_words();
         own.chain([Line::text(ASK_FOR_WORDS)]).collect()
     }
 
-    /// The part, if the holder has heard everybody. A waiver excuses nobody from that.
+    /// The role, if the holder has confirmed every fingerprint. A waiver excuses nobody from that.
     pub fn heard(self, heard: &[Heard]) -> Result<Part<'a>> {
         let is_missing = |person: &&Person| !heard.iter().any(|one| one.is_of(person));
         let missing = self.to_hear.iter().filter(is_missing);
@@ -249,7 +257,7 @@ impl<'a> UnheardPart<'a> {
         Ok(self.part)
     }
 
-    /// The part of a script that passes no words, and so trusts the plan. The page is built without this.
+    /// The role of a script that passes no fingerprints, and so trusts the plan. The page is built without this.
     #[cfg(unix)]
     #[must_use]
     pub fn unchecked(self) -> Part<'a> {
@@ -308,6 +316,7 @@ impl Part<'_> {
                 slot.index
             )));
         }
+
         match (self.brings_key, self.new.is_empty()) {
             (true, true) => lines.push(Line::text(
                 "You sign a one-time key. Your new share comes with the next request.",
@@ -327,6 +336,7 @@ impl Part<'_> {
                 absent.name
             )));
         }
+
         lines
     }
 }
@@ -355,6 +365,7 @@ impl Matter for Part<'_> {
             lines.push(Line::text(change));
             lines.extend(shown::roster(set.roster(), holder));
         }
+
         if reviewed.manifest().suites != request.chain.current().suites {
             let suites = Vec::from_iter(plan.suites.iter().map(|suite| suite.as_str()));
             lines.push(Line::entry(
@@ -362,6 +373,7 @@ impl Matter for Part<'_> {
                 format!("{} from now on", suites.join(", ")),
             ));
         }
+
         lines.push(Line::hash("plan     ", plan.hash.as_bytes()));
 
         lines.extend(self.recognised.changes());
@@ -387,7 +399,7 @@ impl<'a> AsRef<Reviewed<'a>> for Part<'a> {
 }
 
 impl Agreed<'_, Part<'_>> {
-    /// Opens the holder's new shares, as `request` has them sealed, and checks each against the new manifest.
+    /// Decrypts the holder's new shares from `request`, and checks each against the new manifest.
     pub fn new_shares(&self, request: &ChangeRequest) -> Result<Vec<(SetKind, OpenedShare)>> {
         let part = self.matter();
         let own = request
@@ -406,8 +418,8 @@ impl Agreed<'_, Part<'_>> {
         own.map(open).collect()
     }
 
-    /// Signs the whole part, except a one-time key. `read_back` has each copy of the [new shares](Self::new_shares), as it
-    /// was read from the holder's own medium. A share without a copy is not confirmed.
+    /// Signs everything in the holder's role, except a one-time key. `read_back` has each copy of the [new
+    /// shares](Self::new_shares), as it was read from the holder's own medium. A share without a copy is not confirmed.
     pub fn answer(&self, read_back: &[(SetKind, OpenedShare)]) -> Result<ReshareAnswer> {
         let part = self.matter();
         let mut answer = ReshareAnswer::to_session(part.recognised.session().session);
@@ -418,15 +430,18 @@ impl Agreed<'_, Part<'_>> {
                 SetKind::Unlock | SetKind::Admin => answer.confirmation = Some(self.confirm(copy)?),
             }
         }
+
         for absent in &part.waives {
             answer.waivers.push(self.waive(absent)?);
         }
+
         if let Some(old) = &part.old {
             answer.consent = Some(Consent {
                 envelope: old.seal(self.signing_key())?,
                 signature: self.sign_successor()?,
             });
         }
+
         Ok(answer)
     }
 }

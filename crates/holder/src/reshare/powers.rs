@@ -1,4 +1,4 @@
-//! Who gains and who loses power in a reshare, in words for a layperson.
+//! Who gains and who loses privileges in a reshare, in words for a layperson.
 
 use operator_protocol::change::reshare::SetChange;
 use operator_protocol::plan::ApprovalPlan;
@@ -27,6 +27,7 @@ pub(super) fn notes(proposed: Proposed<'_>, waived: &[&Holder]) -> Vec<Line> {
             notes.extend(shown::new_recipients(before.roster(), set.roster()));
         }
     }
+
     if let (None, Some(kept)) = (&plan.domain, current.set(SetKind::Domain)) {
         notes.push(of_domain("The domain set stays", kept));
     }
@@ -37,6 +38,7 @@ pub(super) fn notes(proposed: Proposed<'_>, waived: &[&Holder]) -> Vec<Line> {
             absent.name
         )));
     }
+
     // A plan without approvers has a notice of its own.
     notes.extend(plan.approval.as_ref().map(of_approvers));
     notes.extend(shown::notices(plan));
@@ -80,11 +82,13 @@ fn of_people(change: &SetChange) -> Vec<Line> {
             "{name} {news}, and can then help to {deed}."
         )));
     }
+
     for name in leaving.iter().filter(|name| !joining.contains(name)) {
         notes.push(Line::note(format!(
             "{name} LEAVES, and can no longer help to {deed}."
         )));
     }
+
     notes
 }
 

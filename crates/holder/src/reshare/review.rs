@@ -1,4 +1,4 @@
-//! The holders' side of a reshare. Old holders examine and sign the proposal. New holders open and confirm their
+//! The holders' side of a reshare. Old holders verify and sign the proposal. New holders decrypt and confirm their
 //! shares.
 
 use operator_protocol::change::reshare::papers::slot_of;
@@ -48,7 +48,7 @@ impl<'a> Reviewed<'a> {
         dealt(self.manifest(), self.0.chain().current())
     }
 
-    /// Whether `opened` is the share of `set` that the manifest describes for this holder.
+    /// Checks that a decrypted share is the share of `set` that the manifest describes for this holder.
     pub(super) fn check_share<'s>(
         &self,
         set: &'s SetDescription,
@@ -60,11 +60,13 @@ impl<'a> Reviewed<'a> {
             holder: holder.name().to_string(),
             what,
         };
+
         let slot = set
             .holder_by_key(&holder.public().sign_key)
             .ok_or_else(|| not_mine("holder"))?;
         let planned = slot.recipient.as_str().parse::<ShareRecipient>();
         let needs_plugin = planned.is_ok_and(|recipient| recipient.plugin().is_some());
+
         let faults = [
             ("authority", share.genesis != self.0.chain().authority_id()),
             ("set", share.set_id != set.set_id()),
@@ -80,6 +82,7 @@ impl<'a> Reviewed<'a> {
             ("value", !set.commitments().accept(&share.value)),
             ("encoding", share.encode().ct_ne(opened.encoded()).into()),
         ];
+
         match faults.iter().find(|(_, wrong)| *wrong) {
             Some((what, _)) => Err(not_mine(what)),
             None => Ok(slot),
@@ -100,10 +103,10 @@ impl<'a, M: AsRef<Reviewed<'a>>> Agreed<'_, M> {
         self.matter().as_ref().0.sign(self.signing_key())
     }
 
-    /// Makes and signs the key that a new holder with a plugin's key brings for their shares.
+    /// Generates and signs the key that a new holder with a plugin's key supplies for their shares.
     ///
     /// # Errors
-    /// When the plugin is missing, or the hardware key does not open what the plugin sealed. Nothing is signed.
+    /// When the plugin is missing, or the hardware key does not decrypt what the plugin encrypted. Nothing is signed.
     pub fn one_time_key(&self) -> Result<SignedOneTimeKey, ShareFileError> {
         let manifest = self.matter().as_ref().manifest().hash();
         Ok(make_one_time_key(manifest, self.key())?.sign(self.signing_key()))
@@ -116,6 +119,7 @@ impl<'a, M: AsRef<Reviewed<'a>>> Agreed<'_, M> {
     pub fn confirm(&self, opened: &OpenedShare) -> Result<Confirmation, NotMyShare> {
         let reviewed = self.matter().as_ref();
         let slot = reviewed.check_share(&reviewed.manifest().unlock, self.key(), opened)?;
+
         let hash = reviewed.manifest().hash();
         Ok(Confirmation {
             v: Version1,
@@ -137,12 +141,14 @@ impl<'a, M: AsRef<Reviewed<'a>>> Agreed<'_, M> {
             holder: self.key().name().to_string(),
             what,
         };
+
         let reviewed = self.matter().as_ref();
         let mut sets = reviewed.dealt().into_iter();
         let (_, set) = sets
             .find(|(kind, _)| *kind == SetKind::Domain)
             .ok_or_else(|| not_mine("set"))?;
         reviewed.check_share(set, self.key(), opened)?;
+
         let hash = reviewed.manifest().hash();
         SetConfirmation::sign(hash, (SetKind::Domain, set), self.signing_key())
             .ok_or_else(|| not_mine("holder"))
@@ -152,8 +158,10 @@ impl<'a, M: AsRef<Reviewed<'a>>> Agreed<'_, M> {
     pub fn waive(&self, absent: &Holder) -> Result<Waiver, ExamineError> {
         let (Reviewed(examined), key) = (self.matter().as_ref(), self.signing_key());
         check_waivable(examined.plan(), absent.name.as_str())?;
+
         let signers = &examined.chain().current().unlock;
         let signer = signers.holder_by_key(&key.public()).ok_or(NotAHolder)?;
+
         let hash = examined.manifest().hash();
         Ok(Waiver {
             v: Version1,
@@ -166,7 +174,7 @@ impl<'a, M: AsRef<Reviewed<'a>>> Agreed<'_, M> {
     }
 }
 
-/// The opened share is not the one that the manifest describes for this holder.
+/// The decrypted share is not the one that the manifest describes for this holder.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the new share of {holder} does not match the new manifest: its {what} differs")]
 pub struct NotMyShare {

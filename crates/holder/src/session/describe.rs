@@ -15,7 +15,7 @@ const NO_SHARE: &str =
     "No share of yours was checked, so this tool cannot tell the true manifest from a false one.";
 const OLDER_SET: &str = "Your share was dealt by an earlier release, and cannot tell the true manifest from a false \
     one.";
-/// Two holders who are both warned would read the same false words out to each other.
+/// Two holders who are both warned would read the same false fingerprint out to each other.
 const COMPARE: &str =
     "Compare its words with your notes, or with a holder who does not get this warning.";
 
@@ -65,10 +65,10 @@ impl Recognised<'_> {
         lines
     }
 
-    /// The [notes](Self::notes), and the manifest's words if only the holder can check them.
+    /// The [notes](Self::notes), and the manifest's fingerprint if only the holder can check it.
     #[must_use]
     pub fn changes(&self) -> Vec<Line> {
-        // A holder whose share pins the manifest needs no history, so its lack is no warning.
+        // A holder whose share pins the manifest needs no checkpoint file, so its lack is no warning.
         let is_pinned = self.voucher == Voucher::Share && self.chain().is_pinned();
         let line = |note: String| {
             if is_pinned && note == NO_HISTORY {
@@ -90,6 +90,7 @@ impl Recognised<'_> {
                 self.session().manifest_hash.as_bytes(),
             ));
         }
+
         lines
     }
 
@@ -155,6 +156,7 @@ impl Recognised<'_> {
             let why = if has_share { OLDER_SET } else { NO_SHARE };
             notes.push(format!("{why} {COMPARE}"));
         }
+
         notes
     }
 }

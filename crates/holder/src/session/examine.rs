@@ -1,8 +1,8 @@
-//! The holder's side of an unlock session: examine the request, then answer.
+//! The holder's side of an unlock session: verify the request, then answer.
 //!
 //! [`examine`] refuses any session that the holder has no reason to trust. It is the only way to get an [`Answerable`],
-//! and only that can seal a share. The share itself names the genesis to trust. So another D-TA, or an older state of
-//! this one, is refused before anything leaves the holder's machine.
+//! and only that can encrypt a share. The share itself names the genesis to trust. So another D-TA, or an older state
+//! of this one, is refused before anything leaves the holder's machine.
 
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ pub struct Recognised<'a> {
     pub(super) false_entry: Option<FalseEntry>,
 }
 
-/// What the holder has brought, beside a history, that tells the true manifest chain from a false one.
+/// What the holder has supplied, besides a checkpoint file, that tells the true manifest chain from a false one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Voucher {
     Nothing,
@@ -109,6 +109,7 @@ impl RosterChange {
                 .map(|h| h.name.clone())
                 .collect()
         };
+
         Self {
             new: only_in(now, before),
             gone: only_in(before, now),
@@ -153,6 +154,7 @@ pub fn recognise_signer<'a>(
             asked: id,
         });
     }
+
     let mut recognised = recognise(asked)?;
     recognised.false_entry = FalseEntry::latest(asked.chain, holder.public());
 
@@ -182,6 +184,7 @@ pub fn recognise_signer<'a>(
         judged.map_err(AnswerError::Share)?;
         recognised.voucher = Voucher::Share;
     }
+
     Ok((recognised, slot))
 }
 
@@ -195,6 +198,7 @@ pub fn recognise(asked: Asked<'_>) -> Result<Recognised<'_>, AnswerError> {
     check_document(&asked)?;
     check_clock(&asked.session.session, asked.now)?;
     chain.check_pinned()?;
+
     let (id, epoch) = (chain.authority_id(), chain.current().unlock.epoch());
     let compared = match seen.compare(id, epoch, chain.current().hash()) {
         Compared::Older(seen) => return Err(AnswerError::RolledBack { shown: epoch, seen }),
@@ -209,6 +213,7 @@ pub fn recognise(asked: Asked<'_>) -> Result<Recognised<'_>, AnswerError> {
         },
         good => good,
     };
+
     let before = match seen
         .manifest_of(id)
         .map(|hash| (hash, manifest_in(chain, hash)))
@@ -217,16 +222,22 @@ pub fn recognise(asked: Asked<'_>) -> Result<Recognised<'_>, AnswerError> {
         Some((hash, None)) => return Err(AnswerError::Strayed(hash)),
         None => None,
     };
+
+    // The chain must have every manifest under which this holder took a share of the current set.
     let mut dealt_under = seen.dealt_under(chain.current().unlock.set_id());
     if let Some(hash) = dealt_under.find(|hash| manifest_in(chain, *hash).is_none()) {
         return Err(AnswerError::DealtElsewhere(hash));
     }
+
+    // A recovery starts a new log, so an earlier checkpoint then no longer applies.
     let expected = match seen.manifest_of(id) {
         Some(hash) if !shown_log::recovered_since(chain, hash) => seen.log_of(id),
         _ => None,
     };
     shown_log::compare(expected, asked.session.session.checkpoint)?;
+
     check_committed(chain)?;
+
     Ok(Recognised {
         asked,
         compared,
@@ -249,6 +260,7 @@ fn check_committed(chain: &ManifestChain) -> Result<(), AnswerError> {
             return Err(AnswerError::NotCommitted(next.manifest.hash()));
         }
     }
+
     Ok(())
 }
 
@@ -274,6 +286,7 @@ fn check_document(asked: &Asked<'_>) -> Result<(), AnswerError> {
     if let Some(what) = differs {
         return Err(AnswerError::NotOfThisManifest(what));
     }
+
     manifest
         .node_keys
         .iter()
@@ -283,12 +296,14 @@ fn check_document(asked: &Asked<'_>) -> Result<(), AnswerError> {
                 .ok()
         })
         .ok_or(AnswerError::NotSigned)?;
+
     if session.purpose != asked.purpose {
         return Err(AnswerError::Purpose {
             asked: session.purpose,
             wanted: asked.purpose,
         });
     }
+
     Ok(())
 }
 
@@ -300,6 +315,7 @@ fn check_clock(session: &SessionDocument, now: Timestamp) -> Result<(), AnswerEr
             now,
         });
     }
+
     if session.created.unix_seconds() > now.unix_seconds().saturating_add(tolerance) {
         return Err(AnswerError::FromTheFuture {
             created: session.created,
@@ -346,8 +362,8 @@ impl<'a> Recognised<'a> {
         self.asked.chain
     }
 
-    /// Whether something that the holder has brought shows that dismissed holders have not forged this manifest.
-    /// Otherwise the holder must compare its words with somebody else's.
+    /// Whether something that the holder has supplied shows that dismissed holders have not forged this manifest.
+    /// Otherwise the holder must compare its fingerprint with somebody else's.
     #[must_use]
     pub fn is_vouched_for(&self) -> bool {
         let Asked { chain, seen, .. } = self.asked;
@@ -408,6 +424,7 @@ impl<'a> Recognised<'a> {
             session.created.unix_seconds(),
             session.expires.unix_seconds(),
         );
+
         let skew = if now < created {
             i64::try_from(created - now).map(|seconds| -seconds)
         } else if now >= expires {
@@ -458,12 +475,13 @@ impl<'a> Answerable<'a> {
         self.slot
     }
 
-    /// Seals the share to the session, and signs the envelope with the key that the holder's turn has given out.
+    /// Encrypts the share to the session, and signs the envelope with the key that the holder's turn has given out.
     pub fn seal(&self, key: &HolderSigningKey) -> Result<Envelope, AnswerError> {
         let session = self.recognised.session();
         let (hash, index) = (session.hash(), self.slot.index);
         let sealed = sealing::seal(&session.hpke_key, &hash, index, self.share.encoded())
             .map_err(|_| AnswerError::CannotSeal)?;
+
         let message = Envelope::signed_message(&hash, index, &sealed.enc, &sealed.ciphertext);
         Ok(Envelope {
             v: Version1,
@@ -478,7 +496,7 @@ impl<'a> Answerable<'a> {
 }
 
 impl Agreed<'_, Answerable<'_>> {
-    /// Seals the share to the session, and signs the envelope.
+    /// Encrypts the share to the session, and signs the envelope.
     pub fn give_share(&self) -> Result<Envelope, AnswerError> {
         self.matter().seal(self.signing_key())
     }

@@ -1,7 +1,7 @@
 //! What every request has in common: a session, which a node of the D-TA has signed. `operator_protocol::session` has the protocol.
 //!
-//! A holder's tool [`examine()`]s a session against the manifest chain, which must start at the genesis that the share names.
-//! [`Seen`] is the holder's record of earlier epochs and logs.
+//! With [`examine()`], a holder's tool checks a session against the manifest chain, which must start at the genesis
+//! that the share names. [`Seen`] is the holder's record of earlier epochs and logs.
 
 mod describe;
 mod examine;

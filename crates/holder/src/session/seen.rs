@@ -1,4 +1,5 @@
-//! What a holder's tool remembers about the authorities it has answered: `NAME.holder.seen`.
+//! The holder's checkpoint file, `NAME.holder.seen`: what a holder's tool remembers about the authorities it has
+//! answered.
 //!
 //! The format is canonical JSON: `{"v":1,"authorities":{"AUTHORITY
 //! ID":{"epoch":1,"manifest":"HASH","log":{"size":40,"root":"HASH"}, "note":"SIGNED

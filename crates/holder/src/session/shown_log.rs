@@ -46,6 +46,7 @@ pub(super) fn compare(seen: Option<Checkpoint>, shown: Option<Checkpoint>) -> Re
     let Some(seen) = seen else {
         return Ok(());
     };
+
     match shown {
         Some(shown) if shown.size > seen.size || shown == seen => Ok(()),
         Some(shown) if shown.size == seen.size => Err(LogCut::Differs {

@@ -12,6 +12,7 @@ pub fn describe(order: &Order, names: &[String], before: Option<&Order>) -> Vec<
     let (threshold, parties) = (order.threshold, order.parties());
     let old = OldGroup::of(order, before);
     let mut lines = old.describe(order, names);
+
     lines.push(Line::text(format!(
         "the new group: any {threshold} of these {parties} parties"
     )));
@@ -22,16 +23,19 @@ pub fn describe(order: &Order, names: &[String], before: Option<&Order>) -> Vec<
         );
         lines.push(Line::entry("  ", warning));
     }
+
     let mut continued = Vec::new();
     for number in 1..=parties {
         let members = order.members.iter().zip(names);
         let members = Vec::from_iter(members.filter(|(member, _)| member.number == number));
+
         // If the machines of one old party get two numbers, the second is a further party too.
         let mut were = members
             .iter()
             .filter_map(|(member, _)| old.number_of(member.authority));
         let was = were.find(|was| !continued.contains(was));
         continued.extend(was);
+
         for (member, name) in members {
             let deals = order
                 .dealer(member.authority)
@@ -43,6 +47,7 @@ pub fn describe(order: &Order, names: &[String], before: Option<&Order>) -> Vec<
             );
             lines.push(Line::entry(format!("  {number}  "), text));
             lines.push(Line::detail("     ", member.authority));
+
             let mark = match was {
                 Some(_) if old.number_of(member.authority) == was => continue,
                 _ if !old.is_whole => "does not deal, and MAY BE NEW",
@@ -52,6 +57,7 @@ pub fn describe(order: &Order, names: &[String], before: Option<&Order>) -> Vec<
             lines.push(Line::entry("     ", mark));
         }
     }
+
     let warning = format!(
         "Any {threshold} of them can then impersonate this customer's users, and the others will not notice."
     );
@@ -64,13 +70,14 @@ struct OldGroup {
     threshold: usize,
     /// Each member with its party.
     members: Vec<(AuthorityIdHex, u8)>,
-    /// Whether these are all. The new order alone tells only of the dealers.
+    /// Whether `members` is the whole group. The new order alone names only the dealers.
     is_whole: bool,
 }
 
 impl OldGroup {
     fn of(order: &Order, before: Option<&Order>) -> Self {
-        // Ordinary keys are dealt by all their D-TAs, and parts by t parties. So the order itself shows the old t.
+        // Ordinary keys are dealt by all their D-TAs, and threshold shares by t parties. So the order itself shows the
+        // old t.
         let (dealers, has_parts) = (order.dealers.len(), order.dealers[0].number.is_some());
         match before.filter(|before| !has_parts || usize::from(before.threshold) == dealers) {
             Some(before) => Self {
@@ -105,6 +112,7 @@ impl OldGroup {
             .map(|(_, number)| *number)
             .max()
             .unwrap_or(0);
+
         let mut lines = vec![Line::text(match self.is_whole {
             false => format!("the old group: {threshold} parties are needed, such as these"),
             true if usize::from(parties) == threshold => {
@@ -112,6 +120,7 @@ impl OldGroup {
             }
             true => format!("the old group: {threshold} of its {parties} parties are needed"),
         })];
+
         let mut members = self.members.clone();
         members.sort_by_key(|(_, number)| *number);
         for (authority, number) in members {
@@ -128,6 +137,7 @@ impl OldGroup {
                 ]),
             }
         }
+
         lines
     }
 }

@@ -13,7 +13,7 @@ use crate::{Agreed, Line, Matter};
 
 pub use group::describe;
 
-/// The holder's own operator could put any keys behind the names, so the words must come from everybody else.
+/// The holder's own operator could put any keys behind the names, so the fingerprint must come from everybody else.
 const COMPARE: &str = "Compare all 24 words with the customer and with every other party. Each party must tell you \
     that it has joined, and under which number. Your signature lets this D-TA's key go to these parties, even if the \
     split never ends.";
@@ -27,7 +27,7 @@ pub struct Dealing<'a> {
 }
 
 impl<'a> Dealing<'a> {
-    /// Checks the session against the holder's history, key and share.
+    /// Checks the session against the holder's checkpoint file, key and share.
     pub fn check(
         request: &'a ConsentRequest,
         holder: &HolderSecrets,
@@ -60,6 +60,7 @@ impl Matter for Dealing<'_> {
             before,
             ..
         } = self.request;
+
         let mut lines = self.recognised.describe(holder);
         lines.extend(self.recognised.changes());
 

@@ -34,6 +34,7 @@ pub fn send<Head: Serialize>(
     deadline: Instant,
 ) -> Result<(), Broken> {
     let frame = encode(head, body).map_err(Broken::Invalid)?;
+
     let mut unsent = frame.as_slice();
     while !unsent.is_empty() {
         stream
@@ -58,6 +59,7 @@ pub fn receive<Head: DeserializeOwned>(
         (0, Broken::Lost) => Broken::Closed,
         (_, broken) => broken,
     })?;
+
     let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
     if length > MAX_FRAME_BYTES {
         return Err(Broken::Invalid(HsmError::TooLarge {
@@ -66,6 +68,7 @@ pub fn receive<Head: DeserializeOwned>(
             limit: MAX_FRAME_BYTES,
         }));
     }
+
     let mut frame = Zeroizing::new(vec![0; length]);
     fill(stream, &mut frame, deadline).map_err(|(_, broken)| broken)?;
     parse(&frame).map_err(Broken::Invalid)

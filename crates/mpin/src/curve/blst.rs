@@ -122,6 +122,7 @@ impl Curve for Blst {
         let mut compressed = *x;
         compressed[0] |= 0x80;
         let point = ffi::g1_uncompress_unchecked(&compressed)?;
+
         let y_is_odd = ffi::g1_serialize(&point)[95] & 1 == 1;
         let even = if y_is_odd { ffi::g1_neg(&point) } else { point };
         let cleared = ffi::g1_mul_128(&even, &G1_COFACTOR_LE);
@@ -238,6 +239,7 @@ impl Curve for Blst {
             // A pairing of points other than infinity is never 1.
             return first_is_one && second_is_one;
         }
+
         ffi::pairings_equal((&p1.0, &q1.0), (&ffi::g1_neg(&p2.0), &q2.0))
     }
 
@@ -253,6 +255,7 @@ impl Curve for Blst {
                 .filter(|_| !Self::g1_is_identity(point))?;
             Some((&point.0, lines))
         });
+
         match unless_one {
             [Some(first), Some(second)] => ffi::product_is_one([first, second]),
             [first, second] => first.is_none() && second.is_none(),

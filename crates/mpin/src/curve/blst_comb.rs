@@ -50,6 +50,7 @@ impl Comb {
             turns.push(tooth);
             (1..spacing).for_each(|_| ffi::g1_double(&mut tooth));
         }
+
         let mut points = Vec::with_capacity((1 << turns.len()) + 1);
         points.push(ffi::g1_add(&tooth, &negative));
         for turn in &turns {
@@ -57,6 +58,7 @@ impl Comb {
                 points.push(ffi::g1_add(&points[at], turn));
             }
         }
+
         points.push(ffi::g1_neg(point));
         let mut table = ffi::g1s_to_affine(points.iter());
         let opposite = table.pop().expect("it was pushed last");
@@ -77,6 +79,7 @@ impl Comb {
             ffi::g1_add_affine(&mut sum, &self.entry(low, column));
             ffi::g1_add_affine(&mut sum, &times_base(&self.entry(high, column)));
         }
+
         // The comb has multiplied by `half | 1`.
         let unless_odd = |half: &u128| {
             let mut excess = blst_p1_affine::default();
@@ -97,10 +100,12 @@ impl Comb {
             next @ ..128 => (half >> next) as u8 & 1,
             _ => 0,
         };
+
         // The table has half of the patterns. The other half are their negations.
         let turned = is_positive(self.teeth - 1) ^ 1;
         let bits = (0..self.teeth - 1).map(|tooth| (is_positive(tooth) ^ turned) << tooth);
         let wanted = bits.fold(0, |index, bit| index | bit);
+
         let mut entry = blst_p1_affine::default();
         for (index, candidate) in (0..).zip(&self.table) {
             // Only zero borrows from the top bit.
@@ -110,6 +115,7 @@ impl Comb {
             // can it interleave two entries, which takes twice as long.
             take_in(&mut entry, candidate, black_box(mask));
         }
+
         // Only a copy goes to blst, so that the loop can keep the entry in registers.
         let blst_p1_affine { x, y } = entry;
         let y = ffi::fp_neg_if(&y, Choice::from(turned));

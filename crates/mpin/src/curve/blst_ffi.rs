@@ -225,9 +225,11 @@ pub(super) fn g1_pippenger(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
         |scalar: &blst_scalar| scalar.b.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
     let longest = terms.iter().map(|(_, scalar)| bytes(scalar)).max();
     let bits = SCALAR_BITS.min(8 * longest.expect("a sum has terms"));
+
     let affine = g1s_to_affine(terms.iter().map(|(point, _)| *point));
     let points = Vec::from_iter(affine.iter().map(std::ptr::from_ref));
     let scalars = Vec::from_iter(terms.iter().map(|(_, scalar)| scalar.b.as_ptr()));
+
     let (mut out, count) = (blst_p1::default(), terms.len());
     // SAFETY: reads `count` pointers of each kind, none of them null, their points, and at most 32 bytes of each
     // scalar. It writes one point, and as many bytes of scratch space as it has asked for.
@@ -367,6 +369,7 @@ fn g2_checked(error: BLST_ERROR, affine: &blst_p2_affine) -> Result<blst_p2, Poi
     if !unsafe { blst_p2_affine_in_g2(affine) } {
         return Err(PointFault::NotInSubgroup);
     }
+
     let mut out = blst_p2::default();
     // SAFETY: reads one point, writes one.
     unsafe { blst_p2_from_affine(&mut out, affine) };
@@ -412,6 +415,7 @@ pub(super) fn lines_of(q: &blst_p2) -> Box<Lines> {
 pub(super) fn product_is_one(pairs: [(&blst_p1, &Lines); 2]) -> bool {
     let pairs = pairs.map(|(point, lines)| (line_factors(point), lines));
     let (mut product, mut next) = (blst_fp12::default(), 0);
+
     // The parameter's sign would invert the product, and 1 stays 1.
     for bit in (0..63).rev() {
         let before = product;
@@ -424,6 +428,7 @@ pub(super) fn product_is_one(pairs: [(&blst_p1, &Lines); 2]) -> bool {
             next += 1;
         }
     }
+
     // SAFETY: reads one element.
     unsafe { blst_fp12_is_one(&product.final_exp()) }
 }

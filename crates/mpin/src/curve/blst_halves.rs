@@ -23,6 +23,7 @@ pub(super) static BETA: LazyLock<blst_fp> = LazyLock::new(|| {
 pub(super) fn halves(scalar: &blst_scalar) -> Zeroizing<[u128; 2]> {
     let (words, _) = scalar.b.as_chunks();
     let mut halves = Zeroizing::new([words[1], words[0]].map(u128::from_le_bytes));
+
     // The dividend's bits leave `quotient` at the top, as the quotient's come in at the bottom.
     let [rest, quotient] = &mut *halves;
     for _ in 0..128 {

@@ -20,12 +20,14 @@ pub(super) fn sum_of_multiples(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
     if terms.len() >= MANY {
         return ffi::g1_pippenger(terms);
     }
+
     let mut parts = Vec::new();
     for (point, scalar) in terms {
         let (multiples, [low, high]) = (odd_multiples(point), *halves(scalar));
         parts.push((multiples, signed_digits(low)));
         parts.push((multiples.map(times_square), signed_digits(high)));
     }
+
     let mut sum = blst_p1::default();
     for place in (0..DIGITS).rev() {
         ffi::g1_double(&mut sum);

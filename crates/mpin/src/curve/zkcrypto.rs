@@ -113,8 +113,10 @@ impl Curve for Zkcrypto {
         compressed[0] |= 0x80;
         // "Unchecked" skips only the subgroup check. Decompression always yields a point on the curve.
         let point: G1Affine = Option::from(G1Affine::from_compressed_unchecked(&compressed))?;
+
         let y_is_odd = point.to_uncompressed()[95] & 1 == 1;
         let even = if y_is_odd { -point } else { point };
+
         // `bls12_381` multiplies by plain double-and-add, which is correct for any point on the curve.
         let mut cofactor = [0; 32];
         cofactor[..16].copy_from_slice(&G1_COFACTOR_LE);

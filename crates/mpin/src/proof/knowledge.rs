@@ -110,6 +110,7 @@ impl<C: Curve> Relation<C> {
             fresh,
             &statement,
         ));
+
         let challenge = self.challenge(&C::g1_mul(&self.base, &nonce));
         KnowledgeProof(Response::<C>::answer(secret, &nonce, challenge))
     }
@@ -120,6 +121,7 @@ impl<C: Curve> Relation<C> {
             response,
         } = &proof.0;
         let first_move = C::g1_public_sum(&[(&self.base, response), (&self.image, challenge)]);
+
         let expected = self.challenge(&first_move);
         if !proof.0.has_challenge(&expected) {
             return Err(ProofError::Refused);
@@ -165,6 +167,7 @@ impl KeyContext<'_> {
             self.key.as_bytes(),
             self.suite.as_str().as_bytes(),
         ];
+
         for field in fields {
             let length = u32::try_from(field.len()).expect("names are shorter than 4 GiB");
             out.extend_from_slice(&length.to_be_bytes());

@@ -9,8 +9,9 @@
 //! The nonce `k` is hedged: it comes from a key derived from `s`, fresh randomness and the whole statement, so that
 //! neither a stuck generator nor a repeated state can reveal `s`.
 //!
-//! Like `s * Q` and the share itself, a share proof lets the thief of a token test PINs offline. So it goes only to the
-//! share's recipient, and is never stored or logged. A [`KnowledgeProof`] concerns only `C` or `U`, and is public.
+//! Like `s * Q` and the share itself, a share proof lets an attacker with a stolen token test PINs offline. So it goes
+//! only to the share's recipient, and is never stored or logged. A [`KnowledgeProof`] concerns only `C` or `U`, and is
+//! public.
 
 mod knowledge;
 mod shares;
@@ -121,6 +122,7 @@ impl<C: Curve> Response<C> {
             half.copy_from_slice(&bytes[range]);
             C::scalar_from_be_bytes(&half).ok_or(ProofError::Scalar)
         };
+
         Ok(Self {
             challenge: scalar(0..32)?,
             response: scalar(32..64)?,
@@ -185,6 +187,7 @@ fn hedged_nonce<C: Curve>(
     )
     .expand(context_string, key.as_mut())
     .expect("32 bytes are within the limit of HKDF");
+
     let mut wide = Zeroizing::new([0; 64]);
     Hkdf::<Sha256>::from_prk(key.as_ref())
         .expect("32 bytes are a key of SHA-256")

@@ -114,6 +114,7 @@ impl<C: Curve> MasterSecret<C> {
     ) -> Result<(ClientShare<C>, ShareProof<C>), ProofError> {
         let comb = C::g1_comb(&identity.point);
         let share = ClientShare::new(self.times(&comb));
+
         let statements = [Statement::client_share(identity, &share)];
         let batch = Batch::new(version, &self.commitment(), &statements, context)?;
         let proof = self.prove_batch(&batch, Some(&comb), &*random::bytes()?);
@@ -134,6 +135,7 @@ impl<C: Curve> MasterSecret<C> {
             }
             _ => (self.time_permits(points), None),
         };
+
         let pairs = points.iter().zip(&permits);
         let statements =
             Vec::from_iter(pairs.map(|(at, permit)| Statement::time_permit(at, permit)));
@@ -190,6 +192,7 @@ impl<C: Curve> MasterSecret<C> {
     ) -> ShareProof<C> {
         let (version, secret) = (batch.version, &**self.scalar);
         let nonce = hedged_nonce::<C>(secret, version.context_string(), fresh, &batch.seed);
+
         let [base, image, t3] = match (comb, version) {
             (Some(comb), ProofVersion::V2) => [
                 batch.bases[0],
@@ -207,6 +210,7 @@ impl<C: Curve> MasterSecret<C> {
                 [base, C::g1_mul(&base, secret), C::g1_mul(&base, &nonce)]
             }
         };
+
         let challenge = batch.challenge([base, image, C::g1_generator_mul(&nonce), t3]);
         let response = Response::answer(secret, &nonce, challenge);
         ShareProof { version, response }
@@ -229,6 +233,7 @@ impl<C: Curve> ShareProof<C> {
             .response
             .first_move(&C::g1_generator(), &commitment.point);
         let t3 = self.response.first_move(&base, &image);
+
         let points = [base, image, t2, t3];
         let has_infinity = points.iter().chain(&*batch.shares).any(C::g1_is_identity);
         if has_infinity || !self.response.has_challenge(&batch.challenge(points)) {
@@ -289,6 +294,7 @@ impl<C: Curve> Batch<C> {
             1..=MAX_PROOF_STATEMENTS => {}
             _ => return Err(ProofError::TooMany { found }),
         }
+
         let commitment = commitment.to_compressed();
         let mut bases = Vec::from_iter(statements.iter().map(|one| *one.base));
         if found > 1 {
@@ -298,6 +304,8 @@ impl<C: Curve> Batch<C> {
         let pairs = bases.iter().zip(shares.iter());
         let pairs = pairs.map(|(base, share)| [base, share].map(C::g1_to_compressed));
         let pairs = Zeroizing::new(Vec::from_iter(pairs));
+
+        // The seed covers all pairs, so that changing one pair changes every hashed weight.
         let opening = Transcript::new()
             .field(&commitment)
             .field(&Sha256::digest(context))
@@ -306,6 +314,7 @@ impl<C: Curve> Batch<C> {
             .fold(opening, |transcript, point| transcript.field(point))
             .field(&[b"Seed-", version.context_string()].concat())
             .digest();
+
         let weights = pairs.iter().enumerate().map(|(index, [base, share])| {
             let transcript = || {
                 let opening = Transcript::new().field(&seed).number(index);
@@ -321,6 +330,7 @@ impl<C: Curve> Batch<C> {
                 }
             }
         });
+
         Ok(Self {
             version,
             commitment,
@@ -333,7 +343,7 @@ impl<C: Curve> Batch<C> {
     }
 
     /// The weighted sum of the bases, or of the shares. Weights are hashed from the shares, and a hash of a client
-    /// share lets the thief of a token test PINs. So only for permits may the time depend on them.
+    /// share lets an attacker with a stolen token test PINs. So only for permits may the time depend on them.
     fn sum(&self, points: &[C::G1]) -> C::G1 {
         let terms = Vec::from_iter(points.iter().zip(&self.weights));
         match (&terms[..], self.version) {
@@ -350,6 +360,7 @@ impl<C: Curve> Batch<C> {
     fn challenge(&self, points: [C::G1; 4]) -> C::Scalar {
         let mut points = Zeroizing::new(points);
         C::g1_normalise(&mut *points);
+
         let opening = Transcript::new().field(&self.seed).field(&self.commitment);
         (points.iter())
             .fold(opening, |transcript, point| {

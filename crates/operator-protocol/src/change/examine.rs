@@ -8,7 +8,7 @@ use crate::change::reshare::NotWaivable;
 use crate::plan::HoldsTwo;
 use crate::session::SignedSession;
 
-/// What a holder was shown.
+/// A proposal as a holder received it, with everything that is needed to verify it.
 #[derive(Debug)]
 pub struct Candidate<'a, P> {
     /// The authority's proposal.
@@ -36,10 +36,12 @@ pub fn examine<P: ChangePlan>(
 ) -> Result<Examined<'_, P>, ExamineError> {
     let Candidate { proposal, plan, .. } = candidate;
     let (session, current) = (&candidate.session.session, candidate.chain.current());
+
     let mut nodes = current.node_keys.iter();
     if !nodes.any(|key| key.node == session.node && proposal.is_signed_by(key)) {
         return Err(ExamineError::NotSigned);
     }
+
     let proposal = &proposal.proposal;
     if proposal.session.as_bytes() != session.hash().as_bytes() {
         return Err(ExamineError::OtherSession);
@@ -50,6 +52,7 @@ pub fn examine<P: ChangePlan>(
     if plan.hash().0 != proposal.plan {
         return Err(ExamineError::NotThePlan("plan"));
     }
+
     plan.check_against(current)?;
     Approved::check_numbered(plan, candidate.approvals)?;
     plan.check_successor(&proposal.manifest, current)?;

@@ -1,8 +1,8 @@
-//! A change of the manifest: a [`reshare`], or an [HSM more or less](hsms).
+//! A change of the manifest: a [`reshare`], or [adding or removing an HSM](hsms).
 //!
-//! Both go the same way. The authority checks a reviewed plan and its approvals, opens a session, and signs a
-//! [`Proposal`]. Each holder's tool [`examine()`]s it against the plan. M holders sign the manifest, and the authority
-//! switches to it in one transaction. [`ChangePlan`] is where the two differ.
+//! Both follow the same steps. The authority checks a reviewed plan and its approvals, opens a session, and signs a
+//! [`Proposal`]. Each holder's tool checks the proposal against the plan with [`examine()`]. M holders sign the
+//! manifest, and the authority switches to it in one transaction. [`ChangePlan`] is where the two differ.
 
 pub mod examine;
 pub mod hsms;
@@ -28,7 +28,7 @@ pub trait ChangePlan: Approvable + Sized {
     /// Reads the plan, and reports every mistake.
     fn read(text: &str) -> Result<Self, Mistakes>;
 
-    /// The purpose of the session in which its holders answer.
+    /// The purpose of the session in which the holders answer.
     fn purpose(&self) -> SessionPurpose;
 
     /// Checks that the plan is for this D-TA in its current state. A current holder may approve it only if it says so.
@@ -37,6 +37,6 @@ pub trait ChangePlan: Approvable + Sized {
     /// Checks that `next` follows `current`, and changes what the plan says and nothing else.
     fn check_successor(&self, next: &Manifest, current: &Manifest) -> Result<(), ExamineError>;
 
-    /// The first step of its transcript.
+    /// The first step of the change's transcript, which records that the plan was checked.
     fn checked(&self) -> Step;
 }

@@ -21,7 +21,7 @@ pub const PROPOSAL: Purpose = Purpose::new("dta reshare proposal v1");
 #[serde(deny_unknown_fields)]
 pub struct Proposal {
     pub v: Version1,
-    /// The hash of its session.
+    /// The hash of the proposal's session.
     pub session: Hex<32>,
     /// SHA-256 of the plan file.
     pub plan: Hex<32>,
@@ -59,6 +59,7 @@ impl SignedProposal {
             node: session.document().session.node.clone(),
             signature: HolderSignature::from_bytes(sign(&manifest.signed_bytes())?),
         };
+
         let proposal = Proposal {
             v: Version1,
             session: Hex(*session.hash().as_bytes()),
@@ -66,6 +67,7 @@ impl SignedProposal {
             manifest,
         };
         let signature = Hex(sign(&proposal.signed_bytes())?);
+
         Ok((
             Self {
                 proposal,

@@ -28,8 +28,8 @@ pub struct ChangeRequest {
     /// The text of the plan that the authority received.
     pub plan: String,
     pub approvals: Vec<SignedApproval>,
-    /// The new shares, each sealed to its holder, in index order. Unlock shares come first, then any new domain shares.
-    /// See [`super::reshare::awaits_key`].
+    /// The new shares, each encrypted to its holder, in index order. Unlock shares come first, then any new domain
+    /// shares. See [`super::reshare::awaits_key`].
     pub shares: Vec<String>,
 }
 
@@ -106,6 +106,7 @@ impl ChangeRequest {
             approvals: self.approvals.clone(),
             shares: self.shares.clone(),
         };
+
         kind.write_request(
             &json::canonical(&fields),
             &self.session.session,
@@ -125,6 +126,7 @@ impl ChangeRequest {
             approvals: fields.approvals,
             shares: fields.shares,
         };
+
         let (found, holders) = (request.shares.len(), request.slots().count());
         if found == holders {
             Ok(request)
@@ -141,6 +143,7 @@ impl ChangeRequest {
         if self.plan == reviewed {
             return Ok(());
         }
+
         let mut pairs = self.plan.split('\n').zip(reviewed.split('\n'));
         let same = pairs.position(|(theirs, ours)| theirs != ours);
         let shorter = self
@@ -148,12 +151,13 @@ impl ChangeRequest {
             .split('\n')
             .count()
             .min(reviewed.split('\n').count());
+
         Err(OtherPlan {
             line: same.unwrap_or(shorter) + 1,
         })
     }
 
-    /// The request beside the plan that a holder has reviewed, for [`examine`](super::examine()).
+    /// Pairs the request with the plan that a holder has reviewed, for [`examine`](super::examine()).
     #[must_use]
     pub fn candidate<'a, P>(&'a self, plan: &'a P) -> Candidate<'a, P> {
         Candidate {
@@ -165,7 +169,7 @@ impl ChangeRequest {
         }
     }
 
-    /// Every slot of every new set, with the share sealed to its holder.
+    /// Every slot of every new set, with the share encrypted to its holder.
     pub fn sealed(&self) -> impl Iterator<Item = (SetKind, &Holder, &str)> {
         let shares = self.shares.iter().map(String::as_str);
         let slots = self.slots().zip(shares);

@@ -28,7 +28,7 @@ pub struct ConsentRequest {
     pub order: Order,
     /// The operator's name for each of the order's members.
     pub members: Vec<String>,
-    /// The order that made today's group. It is the operator's word, like the names.
+    /// The order that created the current group. Like the names, it is only the operator's claim.
     pub before: Option<Order>,
 }
 
@@ -42,7 +42,7 @@ struct RequestFields {
     members: Vec<String>,
 }
 
-/// One holder's signature.
+/// One holder's signed consent to a split.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Consent {
@@ -92,6 +92,7 @@ impl ConsentRequest {
         order.check()?;
         before.iter().try_for_each(Order::check)?;
         check_names(&order, &members)?;
+
         let request = Self {
             session,
             chain,
@@ -99,6 +100,7 @@ impl ConsentRequest {
             members,
             before,
         };
+
         match request.order.dealer(request.authority()) {
             Some(_) => Ok(request),
             None => Err(ConsentFault::NoDealer),
@@ -125,10 +127,12 @@ impl ConsentRequest {
             order: self.order.clone(),
             members: self.members.clone(),
         };
+
         let before = self
             .before
             .iter()
             .map(|order| Armoured::OldGroup.write(&json::canonical(order)));
+
         let request = Armoured::SplitRequest.write_request(
             &json::canonical(&fields),
             &self.session.session,

@@ -6,10 +6,10 @@ use std::str::FromStr;
 use unicode_normalization::UnicodeNormalization;
 use unicode_security::{GeneralSecurityProfile, MixedScript, skeleton};
 
-/// Letters of any alphabet, digits, single inner spaces and `. _ - @ '`; in NFC, and at most 64 bytes.
+/// A holder's name: letters of any alphabet, digits, single inner spaces and `. _ - @ '`; in NFC, and at most 64 bytes.
 ///
-/// It is the stem of a file name, and people recognise a holder by it. So it has no invisible character, and no word of it mixes
-/// alphabets (Unicode Technical Standard 39).
+/// The name is the stem of a file name, and people recognise a holder by it. So it has no invisible character, and no
+/// word of it mixes alphabets (Unicode Technical Standard 39).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HolderName(String);
 
@@ -57,6 +57,7 @@ impl FromStr for HolderName {
             .nfc()
             .map(|c| if c == '’' { '\'' } else { c })
             .collect();
+
         let is_allowed =
             |c: char| " ._-@'".contains(c) || (c.is_alphanumeric() && c.identifier_allowed());
         let why = if let Some(other) = name.chars().find(|c| !is_allowed(*c)) {
@@ -77,6 +78,7 @@ impl FromStr for HolderName {
         } else {
             return Ok(Self(name));
         };
+
         Err(BadName {
             text: text.chars().take(80).collect(),
             why,

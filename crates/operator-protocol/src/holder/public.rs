@@ -17,7 +17,7 @@ pub const LONGEST_PUBLIC_FILE: u64 = 256 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderPublic {
     pub name: HolderName,
-    /// Shares for this holder are sealed to this key.
+    /// Shares for this holder are encrypted to this key.
     pub recipient: ShareRecipient,
     /// The key that signs this holder's manifests and unlock envelopes.
     pub sign_key: HolderKey,
@@ -97,6 +97,7 @@ impl HolderPublic {
         if file.v != 1 {
             return Err(HolderPublicError::Version(file.v));
         }
+
         let name: HolderName = file.name.parse()?;
         let signature = file
             .signature
@@ -107,6 +108,7 @@ impl HolderPublic {
             name,
             signature,
         };
+
         match public
             .sign_key
             .verify(SELF_SIGNATURE, &public.signed_bytes(), &signature)

@@ -1,4 +1,4 @@
-//! The public key that a share is sealed to: an age X25519 key, or an age plugin's key, such as one on a YubiKey.
+//! The public key that a share is encrypted to: an age X25519 key, or an age plugin's key, such as one on a YubiKey.
 
 use std::fmt;
 use std::io::Write;
@@ -12,8 +12,8 @@ pub const PLAIN: &[u8] = b"dta share file v1 plain\n";
 /// The first line of an armoured age file.
 pub const ARMOR_BEGINS: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 
-/// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key that age seals to
-/// without a plugin), or `age1PLUGIN1...` (needs `age-plugin-PLUGIN` on the PATH).
+/// An age recipient, in Bech32: `age1...` (X25519), `age1tag1...` or `age1tagpq1...` (a hardware key that age encrypts
+/// to without a plugin), or `age1PLUGIN1...` (needs `age-plugin-PLUGIN` on the PATH).
 #[derive(Clone)]
 pub struct ShareRecipient(Kind);
 
@@ -47,7 +47,7 @@ impl ShareRecipient {
         !matches!(self.0, Kind::X25519(_))
     }
 
-    /// Whether this is a hardware key that age seals to without a plugin.
+    /// Whether this is a hardware key that age encrypts to without a plugin.
     #[must_use]
     pub fn is_tagged(&self) -> bool {
         matches!(self.0, Kind::Tag(_) | Kind::TagPq(_))
@@ -60,7 +60,7 @@ impl ShareRecipient {
         self.is_tagged() && point(self).is_some_and(|own| Some(own) == point(other))
     }
 
-    /// The name of the plugin needed to seal to this recipient, if any.
+    /// The name of the plugin needed to encrypt to this recipient, if any.
     #[must_use]
     pub fn plugin(&self) -> Option<&str> {
         match &self.0 {
@@ -116,11 +116,13 @@ impl FromStr for ShareRecipient {
             Some(_) => Err(BadRecipient("too long, or not lower-case")),
             None => Err(BadRecipient(why)),
         };
+
         let kind = match text.rsplit_once('1') {
             Some(("age1tag", _)) => Kind::Tag(Box::new(text.parse().map_err(BadRecipient)?)),
             Some(("age1tagpq", _)) => Kind::TagPq(Box::new(text.parse().map_err(BadRecipient)?)),
             _ => text.parse().map(Kind::X25519).or_else(plugin)?,
         };
+
         if matches!(kind, Kind::X25519(_)) && has_small_order(text) {
             return Err(BadRecipient("its key is a point of small order"));
         }
@@ -141,7 +143,7 @@ pub fn plugin_name(text: &str, before: &str, after: &str) -> Option<String> {
     (!name.is_empty() && name.chars().all(is_allowed)).then(|| name.to_lowercase())
 }
 
-/// Anybody could open what is sealed to such an X25519 key, and age panics on it.
+/// Whether an X25519 key has small order. Anybody could decrypt what is encrypted to such a key, and age panics on it.
 fn has_small_order(recipient: &str) -> bool {
     bech32::decode(recipient)
         .is_ok_and(|(_, point)| base::hpke::seal(&point, &[], &[], &[]).is_none())

@@ -1,4 +1,4 @@
-//! Backups, the drills that prove they can be opened, and the log key.
+//! Backups, the drills that prove that they can be decrypted, and the log key.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -70,7 +70,7 @@ pub struct MasterKeyReport {
     #[serde(flatten)]
     pub info: wire::api::MasterKeyInfo,
     pub state: MasterKeyState,
-    /// Set if the key is this D-TA's part of a group's key.
+    /// Set if the key is this D-TA's threshold share of a group's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<split::Part>,
 }

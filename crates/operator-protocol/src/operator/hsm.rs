@@ -21,7 +21,7 @@ pub struct HsmGoneReply {
 /// The reply to `hsm-list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HsmListReply {
-    /// In the manifest's order.
+    /// The HSMs, in the manifest's order.
     pub hsms: Vec<HsmReport>,
 }
 
@@ -74,7 +74,7 @@ impl HsmProgress {
 pub struct HsmFinished {
     /// The seal keys that were destroyed, each verified to be gone.
     pub destroyed: Vec<DestroyedKey>,
-    /// Why any other keys are still owed.
+    /// Why any other keys are still pending destruction.
     pub left: Vec<String>,
 }
 

@@ -74,10 +74,12 @@ impl Request {
         // Parse twice: once to detect duplicate members, and once for the values.
         Fields::parse(line)?;
         let mut members: Map<String, Value> = serde_json::from_slice(line).map_err(malformed)?;
+
         match members.remove("v") {
             Some(version) if version == VERSION => {}
             _ => return Err(malformed(format!("field `v`: expected {VERSION}"))),
         }
+
         let id = members
             .remove("id")
             .and_then(|id| id.as_u64())
@@ -91,6 +93,7 @@ impl Request {
         if let Some(envelope) = members.get("envelope") {
             Envelope::parse(envelope.to_string().as_bytes()).map_err(malformed)?;
         }
+
         let op = Op::deserialize(Value::Object(members)).map_err(malformed)?;
         Ok(Request { id, op, login_uid })
     }
@@ -186,6 +189,7 @@ impl<T: DeserializeOwned> Reply<T> {
             ok: Option<T>,
             problem: Option<Problem>,
         }
+
         let Members { id, ok, problem } = serde_json::from_slice(line).map_err(malformed)?;
         let result = match (ok, problem) {
             (Some(answer), None) => Ok(answer),

@@ -1,4 +1,4 @@
-//! What an operator can ask for.
+//! The operations of the operator socket.
 
 use base::Hash;
 use quorum::ManifestSignature;
@@ -12,7 +12,7 @@ use crate::change::reshare::{Confirmation, SignedOneTimeKey, Waiver};
 use crate::confirmation::SetConfirmation;
 use crate::session::{Envelope, SignedSession};
 
-/// What an operator can ask for.
+/// An operation that an operator can ask the authority for. Each variant names the type of its reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Op {
@@ -36,7 +36,7 @@ pub enum Op {
     },
     /// Ends the open session and wipes the shares it holds: [`StatusReport`](super::StatusReport).
     SessionClose {},
-    /// Submits one sealed and signed share: [`ShareReply`](super::ShareReply).
+    /// Submits one encrypted and signed share: [`ShareReply`](super::ShareReply).
     ShareSubmit {
         /// The session the holder signed, as it was received.
         session: Box<SignedSession>,
@@ -83,7 +83,7 @@ pub enum Op {
     ReshareCommit {},
     /// Aborts the open reshare: [`StatusReport`](super::StatusReport).
     ReshareAbort {},
-    /// Makes a backup: [`BackupReply`](super::BackupReply).
+    /// Creates a backup: [`BackupReply`](super::BackupReply).
     Backup {},
     /// Exports the 32-byte key of the audit log's identity tags, sealed to `recipient`:
     /// [`SealedReply`](wire::sealed::SealedReply), with
@@ -108,7 +108,7 @@ pub enum Op {
     },
     /// The open drill: [`DrillReply`](super::DrillReply).
     DrillGet {},
-    /// Submits one sealed and signed share to the open drill: [`DrillProgress`](super::DrillProgress).
+    /// Submits one encrypted and signed share to the open drill: [`DrillProgress`](super::DrillProgress).
     DrillShare {
         /// The session the holder signed, as it was received.
         session: Box<SignedSession>,
@@ -144,9 +144,9 @@ pub enum Op {
     },
     /// Switches to the proposed manifest, once M holders have signed it: [`HsmDone`](super::HsmDone).
     HsmCommit {},
-    /// The papers of the last change of HSMs: [`HsmPapersReply`](super::HsmPapersReply).
+    /// The ceremony documents of the last change of HSMs: [`HsmPapersReply`](super::HsmPapersReply).
     HsmPapers {},
-    /// Destroys the owed keys on removed HSMs: [`HsmFinished`](super::HsmFinished).
+    /// Destroys the keys that are pending destruction on removed HSMs: [`HsmFinished`](super::HsmFinished).
     HsmFinish {
         /// The socket of a removed HSM's `dta hsm`, tried in addition to the configured sockets.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -218,13 +218,13 @@ pub enum Op {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
     },
-    /// A customer's split that has not given this D-TA its part yet: [`SplitReport`](super::SplitReport).
+    /// A customer's split that has not given this D-TA its threshold share yet: [`SplitReport`](super::SplitReport).
     SplitGet { name: String },
     /// Joins a customer's split. At a dealer, this also asks the holders: [`SplitReport`](super::SplitReport).
     SplitJoin {
         /// The customer's name.
         name: String,
-        /// The hash of the order whose words the operator has compared.
+        /// The hash of the split order whose fingerprint the operator has compared.
         split: Hash,
         /// The machines of each party, as their own operators described them.
         parties: Vec<Vec<Vouched>>,
@@ -242,11 +242,11 @@ pub enum Op {
     },
     /// Leaves the joined split: [`SplitReport`](super::SplitReport).
     SplitAbort { name: String },
-    /// Registers an additional signing key from an order: [`CustomerReport`](super::CustomerReport).
+    /// Registers an additional signing key from a key request: [`CustomerReport`](super::CustomerReport).
     KeyAdd {
         /// The customer's name.
         name: String,
-        /// The text of the order. It is either signed by one of the customer's keys, or unsigned and approved.
+        /// The text of the key request. It is either signed by one of the customer's keys, or unsigned and approved.
         order: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         approved: Option<OrderApproval>,
@@ -260,11 +260,12 @@ pub enum Op {
     },
 }
 
-/// The approvals for a key order that the customer has not signed.
+/// The approvals for a key request that the customer has not signed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OrderApproval {
-    /// The text of the plan of the D-TA's last founding, recovery or reshare. It names the approvers.
+    /// The text of the plan of the D-TA's initial key ceremony, or of its last recovery or reshare. It names the
+    /// approvers.
     pub plan: String,
     /// That ceremony's transcript. The audit log has the transcript's hash, and the transcript has the plan's.
     pub transcript: String,

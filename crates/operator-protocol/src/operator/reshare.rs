@@ -20,7 +20,7 @@ pub struct ReshareProgress {
     pub missing: Option<String>,
     /// The old holders who have consented.
     pub consented: Vec<AcceptedShare>,
-    /// The new holders who have brought a one-time key.
+    /// The new holders who have supplied a one-time key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub one_time_keys: Vec<String>,
     /// The new holders who have confirmed their shares.

@@ -12,7 +12,7 @@ pub struct SplitReport {
     /// The customer's newest order, while it waits for the operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offered: Option<Order>,
-    /// The split that the operator has joined, until this D-TA has its part.
+    /// The split that the operator has joined, until this D-TA has its threshold share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<JoinedSplit>,
     /// The order that made the group which the offered order would replace.
@@ -23,7 +23,7 @@ pub struct SplitReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedSplit {
     pub order: Order,
-    /// The operator's name for each of its members.
+    /// The operator's name for each of the order's members.
     pub members: Vec<String>,
     /// The order that made the group which this one replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]

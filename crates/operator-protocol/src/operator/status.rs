@@ -24,7 +24,7 @@ pub struct StatusReport {
     /// Why the HSM is unavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hsm_reason: Option<String>,
-    /// What to do about that.
+    /// What to do about the unavailable HSM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hsm_remedy: Option<String>,
     /// Whether the HSM stores the log's checkpoint. Releases up to 0.6.0 do not say.
@@ -59,19 +59,19 @@ pub struct StatusReport {
     /// When the last backup was made, in Unix seconds, if that was within the last month.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<u64>,
-    /// The fingerprint of the keys, customers and holders, which shows whether a backup has them all. Releases up to
-    /// 0.5.0 do not say.
+    /// The state digest of the keys, customers and holders, which shows whether a backup has them all. Releases up to
+    /// 0.5.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<base::Hash>,
     /// The version of the running authority.
     pub version: String,
-    /// The SHA-256 of its program. Releases up to 0.4.0 do not say.
+    /// The SHA-256 of the authority's program. Releases up to 0.4.0 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binary: Option<base::Hash>,
 }
 
 impl StatusReport {
-    /// What the advice to unlock must end with.
+    /// The caveat that ends any advice to unlock. It is empty unless this machine was just restored.
     pub fn unless_practice(&self) -> &'static str {
         self.restored_from
             .map_or("", |_| ", unless this restore is a practice")
@@ -197,15 +197,15 @@ pub enum HsmState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HsmStatus {
     pub serial: String,
-    /// The label of its token.
+    /// The label of the HSM's token.
     pub label: String,
-    /// The socket on which it has answered.
+    /// The socket on which the HSM has answered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub socket: Option<String>,
     /// Whether that socket is `hsm_socket`.
     pub in_use: bool,
     pub state: HsmHealth,
-    /// Why it is not ready.
+    /// Why the HSM is not ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -219,6 +219,7 @@ impl HsmStatus {
             HsmHealth::Unreachable => "is unreachable",
             HsmHealth::Unusable => "cannot unlock this D-TA",
         };
+
         let reason = self.reason.iter().map(|reason| format!(": {reason}"));
         let Self { label, serial, .. } = self;
         format!(
@@ -252,13 +253,13 @@ impl HsmStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HsmHealth {
-    /// It has its node key, and decrypts its copy of `k_hsm`.
+    /// The HSM has its node key, and decrypts its copy of `k_hsm`.
     Ready,
     /// Every configured socket leads to another of the manifest's HSMs.
     NoSocket,
-    /// It does not answer, or could not be checked.
+    /// The HSM does not answer, or could not be checked.
     Unreachable,
-    /// It answers, but has lost a key or belongs to another machine.
+    /// The HSM answers, but has lost a key or belongs to another machine.
     Unusable,
 }
 

@@ -10,7 +10,7 @@ use super::sets::{Sets, holder_of};
 use super::{ApprovalPlan, Approver, HOLDERS_APPROVE};
 use crate::holder::HolderName;
 
-/// More would not fit on one page of a script.
+/// More approvers would not fit on one page of a printed script.
 const MOST_APPROVERS: usize = 16;
 
 /// Reads `[approval]`. The outer `None` means that a mistake was recorded. The inner one means that the plan has no
@@ -23,8 +23,10 @@ pub(super) fn read(
     if reader.present(root, "approval").is_none() {
         return Some(None);
     }
+
     let section = reader.optional_table(root, "approval")?;
     reader.only(&section, &["m", "holders_approve", "approvers"]);
+
     let m = reader.integer(&section, "m");
     let said = reader.optional_string(&section, "holders_approve");
     let tables = reader.tables(&section, "approvers");
@@ -32,6 +34,7 @@ pub(super) fn read(
         let read = |table| (read_approver(reader, &table), table);
         tables.into_iter().map(read).collect()
     });
+
     if let Some(approvers) = &approvers {
         refuse_twins(reader, approvers);
         if sets.unlock.is_some() {
@@ -40,6 +43,7 @@ pub(super) fn read(
             let succeeds = later.iter().any(|key| reader.present(root, key).is_some());
             check_rosters(reader, &section, (approvers, sets), (said, succeeds));
         }
+
         if approvers.len() > MOST_APPROVERS {
             let message = format!(
                 "has {} entries; the maximum is {MOST_APPROVERS}",
@@ -47,10 +51,12 @@ pub(super) fn read(
             );
             reader.mistake(section.line(), section.field("approvers"), message);
         }
+
         if let Some(m) = m {
             check_count(reader, &section, m, approvers.len());
         }
     }
+
     let holders_approve = said.is_some();
     Some(Some(ApprovalPlan {
         holders_approve,
@@ -87,6 +93,7 @@ fn check_count(reader: &mut Reader<'_>, section: &Section<'_>, m: At<u64>, count
     } else {
         return;
     };
+
     reader.mistake(m.line, section.field("m"), message);
 }
 
@@ -131,6 +138,7 @@ fn check_rosters(
             }
         }
     }
+
     let mut both = Vec::new();
     for (approver, table) in approvers {
         let Some(approver) = approver else { continue };
@@ -140,6 +148,7 @@ fn check_rosters(
             }
         }
     }
+
     match said {
         Some(said) if said.value != HOLDERS_APPROVE => {
             let message = format!("must read exactly {HOLDERS_APPROVE:?}");

@@ -68,6 +68,7 @@ pub(super) fn check_with<T>(
             error.message().lines().collect::<Vec<_>>().join(", "),
         );
     }
+
     let plan = read(&mut reader, &Section::root(document.get_ref()), text);
     let mistakes = reader.into_mistakes();
     match plan {
@@ -94,6 +95,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
             "hsm",
         ],
     );
+
     let version = read_version(reader, root);
     let authority = reader
         .string(root, "authority")
@@ -101,6 +103,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
     let succeeds = reader
         .optional_string(root, "succeeds")
         .map(|hash| parsed::<ManifestHash>(reader, root.field("succeeds"), hash));
+
     let follows = reader.optional_string(root, "follows");
     if let Some(said) = &follows
         && reader.present(root, "admin").is_none()
@@ -109,6 +112,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
         reader.mistake(said.line, "follows", message);
     }
     let follows = follows.map(|set| parsed::<SetId>(reader, root.field("follows"), set));
+
     let suites = read_suites(reader, root);
     let moment = match (&succeeds, &follows) {
         (Some(_), _) => Moment::Succession,
@@ -116,10 +120,12 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
         (None, None) => Moment::Founding,
     };
     let sets = sets::read(reader, root, moment);
+
     let approval = approvers::read(reader, root, &sets);
     let token = reader
         .table(root, "hsm")
         .and_then(|section| read_token(reader, &section));
+
     version?;
     let plan = Plan {
         authority: authority?,
@@ -140,6 +146,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<Plan>
         },
         hash: PlanHash(base::sha256(text.as_bytes())),
     };
+
     refuse_look_alikes(reader, text, plan.names());
     Some(plan)
 }
@@ -169,6 +176,7 @@ pub(super) fn read_version(reader: &mut Reader<'_>, root: &Section<'_>) -> Optio
     if version.value == 1 {
         return Some(());
     }
+
     reader.mistake(
         version.line,
         "plan",
@@ -196,6 +204,7 @@ fn read_suites(reader: &mut Reader<'_>, root: &Section<'_>) -> Option<Vec<Suite>
             ),
         }
     }
+
     Some(suites)
 }
 
@@ -212,6 +221,7 @@ pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Opti
         &["token_label", "token_serial", "seal"],
         &of_the_machine,
     );
+
     let mut field = |key| {
         let text = reader.string(section, key)?;
         let plain = plain_name(text.value);
@@ -225,11 +235,13 @@ pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Opti
         }
         Some(plain)
     };
+
     let (label, serial) = (field("token_label"), field("token_serial"));
     let seal = match reader.optional_string(section, "seal") {
         Some(way) => parsed(reader, section.field("seal"), way)?,
         None => SealWay::AesGcm,
     };
+
     Some(TokenChoice {
         label: label?,
         serial: serial?,

@@ -112,11 +112,13 @@ pub fn check_hsm(text: &str) -> Result<HsmPlan, Mistakes> {
 fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPlan> {
     let known = ["plan", "authority", "succeeds", "change", "hsm", "approval"];
     reader.only(root, &known);
+
     let version = read_version(reader, root);
     let authority = read_parsed::<Name>(reader, root, "authority");
     let succeeds = reader
         .string(root, "succeeds")
         .and_then(|hash| parsed::<ManifestHash>(reader, root.field("succeeds"), hash));
+
     let change = reader
         .string(root, "change")
         .and_then(|word| match word.value {
@@ -128,9 +130,11 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
                 None
             }
         });
+
     let token = reader
         .table(root, "hsm")
         .and_then(|section| read_token(reader, &section));
+
     // The holders are in the manifest, not here. The caller that has it checks whether one is an approver.
     let no_sets = Sets {
         unlock: None,
@@ -139,6 +143,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
         some_hold_two: false,
     };
     let approval = approvers::read(reader, root, &no_sets);
+
     let said = reader.optional_table(root, "approval").and_then(|section| {
         Some((
             reader.optional_string(&section, "holders_approve")?,
@@ -151,6 +156,7 @@ fn read(reader: &mut Reader<'_>, root: &Section<'_>, text: &str) -> Option<HsmPl
         let message = format!("must read exactly {HOLDERS_APPROVE:?}");
         reader.mistake(said.line, section.field("holders_approve"), message);
     }
+
     version?;
     Some(HsmPlan {
         authority: authority?,

@@ -45,7 +45,7 @@ pub const SOME_HOLD_TWO: &str = "some people hold shares of two sets";
 /// The maximum size of a plan, in bytes.
 pub const LONGEST_PLAN: u64 = 256 * 1024;
 
-/// A valid plan.
+/// A valid plan for a ceremony that deals shares.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The D-TA's name, on screens and in the manifest.
@@ -64,7 +64,7 @@ pub struct Plan {
     pub approval: Option<ApprovalPlan>,
     /// The token that holds the D-TA's keys.
     pub token: TokenChoice,
-    /// The manifest that a reshare succeeds. A plan without it founds a D-TA or deals a later admin set.
+    /// The manifest that a reshare succeeds. A plan without it initialises a D-TA or deals a later admin set.
     pub succeeds: Option<ManifestHash>,
     /// The admin set that this plan replaces. Only a plan for `dta ceremony admin` has it.
     pub follows: Option<SetId>,
@@ -75,7 +75,7 @@ pub struct Plan {
 /// A plan of either kind.
 #[derive(Clone, Debug)]
 pub enum AnyPlan {
-    /// The plan of a founding, a recovery or a reshare.
+    /// The plan of an initial key ceremony, a recovery or a reshare.
     Ceremony(Box<Plan>),
     /// The plan of an HSM change.
     Hsm(HsmPlan),
@@ -201,7 +201,7 @@ pub struct Approver {
 pub struct PlannedHolder {
     pub name: HolderName,
     pub sign_key: HolderKey,
-    /// The key that this holder's share is sealed to.
+    /// The key that this holder's share is encrypted to.
     pub recipient: ShareRecipient,
 }
 
@@ -212,7 +212,7 @@ pub struct TokenChoice {
     pub label: String,
     /// The token's serial number.
     pub serial: String,
-    /// How its seal key opens `k_hsm`.
+    /// How the token's seal key decrypts `k_hsm`.
     pub seal: SealWay,
 }
 
@@ -225,6 +225,7 @@ impl TokenChoice {
             SealWay::RsaOaepSha256 => "SHA-256",
             SealWay::RsaOaepSha1 => "SHA-1, because it supports nothing better",
         };
+
         Some(format!(
             "The HSM opens its half of the lock using RSA-OAEP with {hash}. An older dta refuses such a manifest, so \
              every holder and auditor needs this release or a later one."
@@ -328,11 +329,13 @@ impl Plan {
             .sets()
             .filter_map(|(kind, set)| sets::notice(kind, set))
             .collect();
+
         if self.domain.is_none() && self.succeeds.is_none() && self.follows.is_none() {
             notices.push(
                 "No domain set: if the HSM is lost, this authority cannot be recovered.".to_owned(),
             );
         }
+
         notices.extend(notice_of_approvers(self.approval.as_ref(), self.succeeds));
         notices.extend(self.notices_of_software());
         if self.suites.contains(&Suite::Milagro) {
@@ -340,6 +343,7 @@ impl Plan {
                 "Suite MILAGRO: revocation cannot be enforced against a customer who may enrol under it.".to_owned(),
             );
         }
+
         notices
     }
 
@@ -376,6 +380,7 @@ pub fn notice_of_names<'a>(names: impl Iterator<Item = &'a HolderName>) -> Optio
         .collect();
     let need =
         "the authority, all holders and all approvers need this version of dta or a newer one";
+
     (!new.is_empty()).then(|| {
         format!(
             "Some names have characters outside A-Z a-z 0-9 . _ - @ ({}), so {need}.",

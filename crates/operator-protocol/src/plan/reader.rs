@@ -74,6 +74,7 @@ impl<'t> Reader<'t> {
         let broken: Vec<_> = broken.map(|mistake| mistake.line).collect();
         self.mistakes
             .retain(|mistake| mistake.field.is_empty() || !broken.contains(&mistake.line));
+
         self.mistakes.sort_by_key(|mistake| mistake.line);
         self.mistakes
     }
@@ -113,6 +114,7 @@ impl<'t> Reader<'t> {
         let DeValue::Array(array) = found.value else {
             return self.wrong_type(found.line, path, "tables written [[...]]", found.value);
         };
+
         let mut tables = Vec::new();
         for (at, element) in array.iter().enumerate() {
             let line = self.line_of(element.span());
@@ -122,6 +124,7 @@ impl<'t> Reader<'t> {
                 other => self.wrong_type(line, path, "a table", other).unwrap_or(()),
             }
         }
+
         Some(tables)
     }
 
@@ -156,6 +159,7 @@ impl<'t> Reader<'t> {
             self.mistake(found.line, path, "is empty; name at least one");
             return None;
         }
+
         let elements: Vec<_> = array
             .iter()
             .map(|element| At {
@@ -176,6 +180,7 @@ impl<'t> Reader<'t> {
         let DeValue::Integer(integer) = found.value else {
             return self.wrong_type(found.line, path, "a whole number", found.value);
         };
+
         match u64::from_str_radix(integer.as_str(), integer.radix()) {
             Ok(value) => Some(At {
                 value,
@@ -305,6 +310,7 @@ fn nearest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
     if name.len() > 64 {
         return None;
     }
+
     let scored = known
         .iter()
         .map(|candidate| (strsim::levenshtein(name, candidate), *candidate));

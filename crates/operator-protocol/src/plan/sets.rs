@@ -50,7 +50,7 @@ impl HoldsTwo {
 /// The stage of a D-TA's life that a plan is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Moment {
-    /// The plan founds a D-TA, so its sets are the only ones.
+    /// The plan initialises a D-TA, so its sets are the only ones.
     Founding,
     /// The plan succeeds a manifest, whose other sets may stay.
     Succession,
@@ -67,6 +67,7 @@ pub(super) fn read(reader: &mut Reader<'_>, root: &Section<'_>, moment: Moment) 
         let message = "is allowed only in a plan that founds a D-TA; use `dta ceremony admin` to deal a later admin set";
         reader.mistake(line, "admin", message);
     }
+
     let unlock = reader.table(root, "unlock");
     let sets = Sets {
         unlock: unlock.and_then(|section| read_set(reader, &section)),
@@ -74,6 +75,7 @@ pub(super) fn read(reader: &mut Reader<'_>, root: &Section<'_>, moment: Moment) 
         domain: read_optional(reader, root, SetKind::Domain),
         some_hold_two: said.is_some(),
     };
+
     check_people(reader, root, &sets, (said, moment));
     sets
 }
@@ -94,6 +96,7 @@ pub(super) fn notice(kind: SetKind, set: &SetPlan) -> Option<String> {
             "Domain set: ".into(),
         ),
     };
+
     if n == 1 {
         let only = &set.holders[0].name;
         Some(format!(
@@ -162,18 +165,20 @@ fn check_people(
             {
                 twice.push((kind, number, key, first));
             }
+
             for both in traits {
                 seen.entry(both).or_insert((kind, number, &holder.name));
             }
         }
     }
+
     match said {
         Some(said) if said.value != SOME_HOLD_TWO => {
             let message = format!("must read exactly {SOME_HOLD_TWO:?}");
             reader.mistake(said.line, "some_hold_two", message);
         }
-        // After the founding, the other set may be a current one. Only the D-TA's manifest and its chain of admin sets
-        // list those.
+        // After the initial key ceremony, the other set may be a current one. Only the D-TA's manifest and its chain of
+        // admin sets list those.
         Some(said) if twice.is_empty() && moment == Moment::Founding => {
             let message = "is allowed only if a person is in two sets; remove it";
             reader.mistake(said.line, "some_hold_two", message);
@@ -191,6 +196,7 @@ fn check_people(
             }
         }
     }
+
     if let (Some(unlock), Some(Some(admin))) = (&sets.unlock, &sets.admin) {
         refuse_both(reader, root, unlock, admin);
     }
@@ -253,6 +259,7 @@ fn place(
 
 fn read_set(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<SetPlan> {
     reader.only(section, &["m", "n", "one_alone", "copies", "holders"]);
+
     let (m, n) = (reader.integer(section, "m"), reader.integer(section, "n"));
     let one_alone = reader.optional_string(section, "one_alone");
     let holders = reader.tables(section, "holders").map(|tables| {
@@ -264,6 +271,7 @@ fn read_set(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<SetPlan> {
         refuse_twins(reader, &tables, &holders);
         (count, holders)
     });
+
     let threshold = read_threshold(reader, section, m?, n?);
     if let Some((count, _)) = &holders
         && n?.value != *count as u64
@@ -278,8 +286,10 @@ fn read_set(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<SetPlan> {
             ),
         );
     }
+
     check_one_alone(reader, section, m?, n?, one_alone);
     let copies = read_copies(reader, section);
+
     Some(SetPlan {
         threshold: threshold?,
         copies: copies?,
@@ -292,6 +302,7 @@ fn read_copies(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<u8> {
     if reader.present(section, "copies").is_none() {
         return Some(1);
     }
+
     let copies = reader.integer(section, "copies")?;
     match u8::try_from(copies.value) {
         Ok(few @ 1..=9) => Some(few),
@@ -317,6 +328,7 @@ fn read_threshold(
             format!("is {}; N must be 1 to {most}", n.value),
         );
     }
+
     if m.value == 0 {
         reader.mistake(m.line, section.field("m"), "is 0; M must be at least 1");
     } else if m.value > n.value {
@@ -327,6 +339,7 @@ fn read_threshold(
         );
         reader.mistake(m.line, section.field("m"), message);
     }
+
     Threshold::new(u8::try_from(m.value).ok()?, u8::try_from(n.value).ok()?).ok()
 }
 
@@ -369,6 +382,7 @@ fn read_holder(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<Planned
     let name = read_parsed::<HolderName>(reader, section, "name");
     let sign_key = read_parsed::<HolderKey>(reader, section, "sign_key");
     let recipient = read_parsed::<ShareRecipient>(reader, section, "recipient");
+
     Some(PlannedHolder {
         name: name?,
         sign_key: sign_key?,

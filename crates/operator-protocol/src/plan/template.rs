@@ -134,6 +134,7 @@ pub fn recovery_template(
     if holders.iter().any(holds_two) {
         text = with_line(&text, &format!("some_hold_two = {}", quoted(SOME_HOLD_TWO)));
     }
+
     Ok(Predecessor::Manifest(before.hash()).named_in(&text))
 }
 
@@ -154,6 +155,7 @@ fn write_plan(
     if input.approvers.len() == 1 {
         return Err(TemplateError::LoneApprover);
     }
+
     let mut text = String::new();
     writeln!(
         text,
@@ -173,6 +175,7 @@ suites = {suites:?}",
         authority = quoted(input.authority.as_str()),
     )
     .expect(INTO_A_STRING);
+
     write_set(&mut text, SetKind::Unlock, input.m, unlock)?;
     for (kind, set) in [
         (SetKind::Admin, input.admin),
@@ -183,6 +186,7 @@ suites = {suites:?}",
         }
     }
     write_approvers(&mut text, input.approvers);
+
     writeln!(
         text,
         "\n# The token's label and serial number. Slot, module and PIN stay in hsm.toml.\n[hsm]\ntoken_label = {}\ntoken_serial = {}",
@@ -215,6 +219,7 @@ fn write_set(
     let count = u8::try_from(holders.len()).unwrap_or(u8::MAX);
     let threshold =
         Threshold::new(m, count).map_err(|source| TemplateError::Threshold { kind, source })?;
+
     let purpose = match kind {
         SetKind::Unlock => {
             "Who unlocks the D-TA: any m of these n holders together; m - 1 learn nothing."
@@ -227,6 +232,7 @@ fn write_set(
              # holders together, without any HSM. Choose them with care."
         }
     };
+
     let (m, n) = (threshold.m(), threshold.n());
     writeln!(text, "\n# {purpose}\n[{kind}]\nm = {m}\nn = {n}").expect(INTO_A_STRING);
     if threshold.m() == 1 && threshold.n() > 1 {
@@ -237,6 +243,7 @@ fn write_set(
         )
         .expect(INTO_A_STRING);
     }
+
     for (holder, index) in holders.iter().zip(1..) {
         let named = match kind {
             SetKind::Unlock => format!("Share {index} of {n}."),
@@ -251,6 +258,7 @@ fn write_set(
         )
         .expect(INTO_A_STRING);
     }
+
     Ok(())
 }
 
@@ -258,6 +266,7 @@ fn write_approvers(text: &mut String, approvers: &[HolderPublic]) {
     if approvers.is_empty() {
         return;
     }
+
     let approver = |public: &HolderPublic| Approver {
         name: public.name.clone(),
         sign_key: public.sign_key,
@@ -322,6 +331,7 @@ pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
     if input.approvers.len() == 1 {
         return Err(TemplateError::LoneApprover);
     }
+
     let mut text = String::new();
     let change = input.change;
     writeln!(
@@ -352,6 +362,7 @@ pub fn hsm_template(input: HsmTemplate<'_>) -> Result<String, TemplateError> {
         serial = quoted(&input.token.serial),
     )
     .expect(INTO_A_STRING);
+
     write_seal(&mut text, input.token);
     write_approvers(&mut text, input.approvers);
     Ok(text)

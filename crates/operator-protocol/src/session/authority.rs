@@ -160,8 +160,10 @@ impl QuorumSession {
         if lifetime < Duration::from_secs(1) || lifetime > LONGEST_LIFETIME {
             return Err(OpenError::Lifetime(lifetime));
         }
+
         let (key, public) = SessionKey::generate().map_err(|_| OpenError::NoRandomness)?;
         let session = describe(&opening, public)?;
+
         Ok(Self {
             hash: session.hash(),
             earlier: Vec::new(),
@@ -190,6 +192,7 @@ impl QuorumSession {
         session.expires = Timestamp::from_unix_seconds(end)
             .filter(|_| lifetime <= LONGEST_LIFETIME)
             .ok_or(OpenError::Lifetime(lifetime))?;
+
         Ok(Extension {
             document: signed(session, chain, sign)?,
             by,
@@ -224,13 +227,15 @@ impl QuorumSession {
     /// Checks one envelope. Keeps its share only if the verdict is [`Verdict::Accepted`].
     ///
     /// # Errors
-    /// [`Refused`], before anything is opened or changed. [`Refused::Expired`] also wipes the pending shares.
+    /// [`Refused`], before anything is decrypted or changed. [`Refused::Expired`] also wipes the pending shares.
     pub fn accept(&mut self, envelope: &Envelope, now: Instant) -> Result<Verdict, Refused> {
         self.expire(now);
         let pending = self.pending.as_mut().ok_or(Refused::Expired)?;
         if envelope.session != self.document.session.session {
             return Err(Refused::OtherSession);
         }
+
+        // Verify the signature first, so that nobody else can use up a holder's answers or have anything decrypted.
         let signer = self
             .set
             .holder(envelope.index)
@@ -240,11 +245,13 @@ impl QuorumSession {
         let hash = hashes
             .find(|hash| envelope.is_signed_by(&signer.sign_key, hash))
             .ok_or(Refused::Stranger)?;
+
         let judged = pending.judged.entry(signer.index).or_default();
         if judged.len() >= MOST_ANSWERS && !judged.contains(&envelope.digest()) {
             return Err(Refused::TooMany(signer.name.clone()));
         }
         judged.insert(envelope.digest());
+
         let share = pending
             .key
             .open(hash, signer.index, &envelope.enc, &envelope.ciphertext)
@@ -252,8 +259,8 @@ impl QuorumSession {
         Ok(pending.collector.offer(signer.index, &share))
     }
 
-    /// Whether this exact answer was judged before. Anyone who relays answers can replay one. A replay gets its verdict
-    /// again, does not count against the holder, and needs no log entry.
+    /// Whether this exact answer was checked before. Anyone who relays answers can replay one. A replay gets its
+    /// verdict again, does not count against the holder, and needs no log entry.
     #[must_use]
     pub fn has_judged(&self, envelope: &Envelope) -> bool {
         let judged = |pending: &Pending| {
@@ -340,6 +347,7 @@ fn signed<E: std::error::Error>(
 ) -> Result<SignedSession, OpenError<E>> {
     let bytes = session.signed_bytes();
     let signature = sign(&bytes).map_err(OpenError::Sign)?;
+
     let signature: Option<[u8; 64]> = chain
         .current()
         .node_keys
@@ -357,11 +365,13 @@ fn describe<E: std::error::Error>(
 ) -> Result<SessionDocument, OpenError<E>> {
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|_| OpenError::NoRandomness)?;
+
     let manifest = opening.chain.current();
     let expires = opening
         .created
         .unix_seconds()
         .saturating_add(opening.lifetime.as_secs());
+
     Ok(SessionDocument {
         v: Version1,
         authority_id: opening.chain.authority_id(),

@@ -160,7 +160,7 @@ pub struct SessionDocument {
     pub manifest_hash: ManifestHash,
     /// The node that opened the session, as named in that manifest.
     pub node: Name,
-    /// Shares are sealed to this X25519 key, whose private half exists only in memory.
+    /// Shares are encrypted to this X25519 key, whose private half exists only in memory.
     pub hpke_key: Hex<32>,
     /// The audit log, once it has a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -174,7 +174,7 @@ pub struct SessionDocument {
     pub config: Hex<32>,
     /// When the session was opened, by the authority's clock.
     pub created: Timestamp,
-    /// When it ends, by the same clock.
+    /// When the session ends, by the same clock.
     pub expires: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! What a holder sends: a share sealed to the session, signed by the holder.
+//! What a holder sends: a share encrypted to the session's key, signed by the holder.
 //!
 //! Canonical JSON, all fields required:
 //! ```text

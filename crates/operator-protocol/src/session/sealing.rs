@@ -1,7 +1,7 @@
-//! Seals a share to a session with [`base::hpke`].
+//! Encrypts a share to a session's key with [`base::hpke`].
 //!
 //! `info` is `dta unlock share v1`, without a line ending, followed by the 32 bytes of the session hash. `aad` is the
-//! share index as one byte. So a sealed share opens only in its own session and slot.
+//! share index as one byte. So a share decrypts only in its own session and slot.
 
 use base::Hex;
 use base::hpke::{self, PrivateKey};
@@ -15,7 +15,7 @@ const INFO_PREFIX: &[u8] = b"dta unlock share v1";
 /// The authority's key for one session. It is zeroised on drop, and never printed or stored.
 pub(super) struct SessionKey(PrivateKey);
 
-/// A share sealed with HPKE: the encapsulated key, and the ciphertext with its 16-byte tag.
+/// A share encrypted with HPKE: the encapsulated key, and the ciphertext with its 16-byte tag.
 pub struct SealedShare {
     pub enc: Hex<32>,
     pub ciphertext: Vec<u8>,
@@ -35,7 +35,7 @@ impl SessionKey {
         Ok((Self(private), public))
     }
 
-    /// Opens what [`seal`] made for this session and slot; `None` when anything differs.
+    /// Decrypts the output of [`seal`] for this session and slot; `None` when anything differs.
     pub(super) fn open(
         &self,
         session: &SessionHash,
@@ -48,7 +48,7 @@ impl SessionKey {
     }
 }
 
-/// Seals an encoded share to the session's key.
+/// Encrypts an encoded share to the session's key.
 pub fn seal(
     key: &Hex<32>,
     session: &SessionHash,

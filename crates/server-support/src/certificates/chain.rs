@@ -1,4 +1,4 @@
-//! A certificate chain: its order, its end, and what our client says of it.
+//! A certificate chain: its order, its expiry, and whether our client would accept it.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const UNSIGNED: &str = "has a chain whose CA has not signed the certificate belo
 /// The subject or the issuer of a certificate.
 #[derive(Clone, Debug)]
 pub(super) struct Party {
-    /// For people.
+    /// The distinguished name, escaped for display.
     pub(super) name: String,
     der: Vec<u8>,
     /// A CA may keep its name when it changes its key.
@@ -55,6 +55,7 @@ pub(super) struct Link {
 impl Link {
     fn of(der: &CertificateDer<'static>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
+
         let (mut own_id, mut issuers_id) = (None, None);
         for extension in parsed.extensions() {
             match extension.parsed_extension() {
@@ -65,9 +66,11 @@ impl Link {
                 _ => {}
             }
         }
+
         if parsed.subject() == parsed.issuer() {
             issuers_id = issuers_id.or(own_id);
         }
+
         let purposes = parsed.extended_key_usage().ok().flatten();
         Some(Self {
             der: der.clone(),
@@ -81,7 +84,6 @@ impl Link {
         })
     }
 
-    /// In seconds.
     pub(super) fn life(&self) -> i64 {
         self.ends - self.begins
     }
@@ -135,6 +137,7 @@ impl Chain {
             links.extend(issuers);
             next += 1;
         }
+
         let left_out = others.into_iter().map(|one| one.subject.name).collect();
         Self { links, left_out }
     }
@@ -171,7 +174,7 @@ impl Chain {
         &self.tops().last().unwrap_or(self.leaf()).issuer.name
     }
 
-    /// Whether it is only a leaf, which somebody else has signed.
+    /// Whether the chain is only a leaf, which somebody else has signed.
     pub fn is_bare(&self) -> bool {
         self.links.len() == 1 && !self.leaf().is_self_signed()
     }
@@ -205,7 +208,8 @@ impl Chain {
         self.links.iter().any(|link| link.issuer.is(ca))
     }
 
-    /// The certificate whose end is the chain's end. A CA may have several certificates, and a caller needs only one.
+    /// The certificate whose expiry ends the chain's validity. A CA may have several certificates, and a caller needs
+    /// only one.
     pub(super) fn first_to_end(&self) -> &Link {
         let mut ending = Vec::from_iter(&self.links);
         for (at, link) in self.links.iter().enumerate().rev() {
@@ -265,6 +269,7 @@ impl Chain {
             .filter(|ca| self.names(&ca.subject));
         let named = Vec::from_iter(named.map(|ca| ca.der));
         let own = Vec::from_iter(self.tops().map(|link| link.der.clone()));
+
         // A CA that has not signed the chain is only a namesake of its issuer.
         self.refusal_under(&named)
             .filter(|why| why != UNSIGNED)

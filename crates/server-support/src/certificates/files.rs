@@ -90,7 +90,7 @@ impl Unreadable {
 /// All that a file holds. A file may have a chain and its key.
 #[derive(Default)]
 pub struct Contents {
-    /// In the file's order, each once.
+    /// The certificates in the file's order, each once.
     pub certificates: Vec<CertificateDer<'static>>,
     keys: Vec<Zeroizing<PrivateKeyDer<'static>>>,
     /// An encrypted key is a fault only for whoever wants the key.
@@ -118,6 +118,7 @@ impl Contents {
     fn read_der(&mut self, bytes: &[u8]) -> Result<(), Unreadable> {
         let header = 2 + usize::from(bytes[1].saturating_sub(0x80));
         let first = bytes.get(header..).unwrap_or_default();
+
         if first.starts_with(PFX_VERSION) {
             return Err(Unreadable::Pkcs12);
         }
@@ -131,6 +132,7 @@ impl Contents {
             self.has_encrypted_key = true;
             return Ok(());
         }
+
         let mut rest = bytes;
         while !rest.trim_ascii().is_empty() {
             rest = self.add_certificate(rest)?;
@@ -141,17 +143,20 @@ impl Contents {
     fn read_text(&mut self, bytes: &[u8]) -> Result<(), Unreadable> {
         let mixed = || damaged("it mixes encodings, or PEM and DER");
         let text = text::tidy(&text::decode(bytes).map_err(|_| mixed())?);
+
         // After a file in UTF-16, one in ASCII decodes as letters of other scripts.
         let in_ascii = bytes.windows(6).filter(|part| part == b"-BEGIN").count();
         let begins = text.matches("-BEGIN").count();
         if in_ascii > begins || (in_ascii > 0 && bytes.contains(&0)) {
             return Err(mixed());
         }
+
         refuse_stray_base64(&text)?;
         let blocks = text::blocks(&text);
         if blocks.len() < begins {
             return Err(damaged("a BEGIN line is incomplete, or there are too many"));
         }
+
         let has_old_cipher = text.contains("Proc-Type: 4,ENCRYPTED");
         for block in &blocks {
             match block.label.as_str() {
@@ -182,6 +187,7 @@ impl Contents {
                 other => return Err(Unreadable::OtherBlock(other.to_owned())),
             }
         }
+
         Ok(())
     }
 
@@ -199,6 +205,7 @@ impl Contents {
                 },
             );
         };
+
         let certificate = CertificateDer::from(der[..der.len() - rest.len()].to_vec());
         if !self.certificates.contains(&certificate) {
             self.certificates.push(certificate);
@@ -228,11 +235,12 @@ fn decoded(block: &Block) -> Result<Zeroizing<Vec<u8>>, Unreadable> {
     if let Some(line) = block.damaged_line {
         return Err(damaged(format!("line {line} has an invalid character")));
     }
+
     let der = STANDARD.decode(block.body.as_bytes()).map(Zeroizing::new);
     der.map_err(|_| damaged(format!("a block {label} has lost or gained characters")))
 }
 
-/// Such a line is the rest of a block that has lost its BEGIN line.
+/// Refuses a line of base64 outside a block. Such a line is the rest of a block that has lost its BEGIN line.
 fn refuse_stray_base64(text: &str) -> Result<(), Unreadable> {
     let mut is_inside = false;
     for (number, line) in (1..).zip(text.lines()) {
@@ -247,11 +255,13 @@ fn refuse_stray_base64(text: &str) -> Result<(), Unreadable> {
                 "line {number} is base64 without a line -----BEGIN ...----- above it"
             )));
         }
+
         let (begin, end) = (line.rfind("-BEGIN"), line.rfind("-END"));
         if begin != end {
             is_inside = begin > end;
         }
     }
+
     Ok(())
 }
 

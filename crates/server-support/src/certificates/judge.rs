@@ -1,4 +1,4 @@
-//! Judges a chain as our client would, and decides whether a renewal may take the place of what is being served.
+//! Validates a chain as our client would, and decides whether a renewal may replace what is being served.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// The callers of the process that has this configuration file.
+    /// The requirements for the process that has this configuration file.
     pub fn of(role: &str, config: &Path, host: Option<String>) -> Self {
         let name = if role == "console" {
             CONSOLE_CA_FILE
@@ -55,7 +55,7 @@ impl Callers {
         })
     }
 
-    /// A damaged file of CAs stops no service. The doctor reports it.
+    /// Validates a chain. A damaged file of CAs stops no service; the doctor reports it.
     pub fn judge(&self, chain: &Chain) -> Certificate {
         Certificate::of_server(
             chain.clone(),
@@ -74,7 +74,7 @@ pub enum Trust {
     Unknown,
 }
 
-/// A chain in its place in a configuration.
+/// A chain that a configuration names, with the result of its validation.
 #[derive(Clone, Debug)]
 pub struct Certificate {
     /// The configuration key that names it.
@@ -83,7 +83,7 @@ pub struct Certificate {
     pub trust: Trust,
     /// The part of the chain that callers look at.
     path: Arc<Chain>,
-    /// What is wrong with it at any time.
+    /// What is wrong with the chain, apart from its dates.
     flaw: Option<String>,
 }
 
@@ -109,10 +109,11 @@ impl Worse {
 }
 
 impl Certificate {
-    /// The key of a public listener's chain. Only such a chain is judged as a server's.
+    /// The configuration key of a public listener's chain. Only such a chain is validated as a server's.
     pub const PUBLIC: &str = "tls_cert";
 
-    /// For a link, whose ends judge each other in their handshake. Only the dates count here.
+    /// A chain for the link between proxy and authority, whose ends verify each other in their handshake. Only the
+    /// dates count here.
     pub(super) fn of_link(key: &'static str, chain: Chain) -> Self {
         let chain = Arc::new(chain);
         Self {
@@ -145,7 +146,7 @@ impl Certificate {
         }
     }
 
-    /// Until the first certificate of the chain ends.
+    /// Seconds until the first certificate of the chain expires.
     pub(super) fn seconds_left(&self) -> i64 {
         self.path.first_to_end().ends - now()
     }
@@ -217,7 +218,7 @@ impl Certificate {
         ))
     }
 
-    /// Why callers who accept `served` might refuse this one, or would soon. Both were judged for the same callers.
+    /// Why callers who accept `served` might refuse this one, or would soon. Both were validated for the same callers.
     ///
     /// Nothing is worse than a certificate that nobody accepts, but its chain still shows which issuer a renewal lacks.
     pub fn worse_than(&self, served: &Self) -> Option<Worse> {
@@ -242,6 +243,7 @@ impl Certificate {
             {
                 return Some(Worse::Incomplete(new));
             }
+
             let old = served.path.anchor().to_owned();
             return has_callers.then_some(Worse::OtherCa { new, old });
         }

@@ -24,11 +24,11 @@ use crate::tls::{Identity, Pem, TlsError};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Makes a TLS configuration from a chain with its key, and from the other files.
+/// Builds a TLS configuration from a chain with its key, and from the other files.
 type Make<T> = fn(Identity, &[Pem<'_>]) -> Result<T, TlsError>;
 
-/// A TLS configuration that reloads when its files change. It keeps the old configuration if the new files are unusable,
-/// for example because certificate and key do not match, or if a public listener's new chain is [`Worse`].
+/// A TLS configuration that reloads when its files change. It keeps the old configuration if the new files are
+/// unusable, for example because certificate and key do not match, or if a public listener's new chain has a [`Worse`].
 pub struct Renewed<T> {
     files: Vec<(&'static str, PathBuf)>,
     callers: Option<Callers>,
@@ -60,6 +60,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
             callers,
             make,
         });
+
         let watched = Arc::downgrade(&this);
         // Use a separate thread, because the files may be on a disk that hangs.
         std::thread::spawn(move || {
@@ -70,6 +71,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
                 std::thread::sleep(LOOK_EVERY);
             }
         });
+
         Ok(this)
     }
 
@@ -92,7 +94,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
         }
     }
 
-    /// Judges `served` again, because the operator may have named another CA since it was loaded.
+    /// Validates `served` again, because the operator may have named another CA since it was loaded.
     fn worse(&self, new: &Certificate, served: &Certificate) -> Option<Worse> {
         new.worse_than(&self.callers.as_ref()?.judge(&served.chain))
     }
@@ -100,6 +102,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
     pub fn measure(&self, scrape: &mut Scrape) {
         let current = lock(&self.current);
         measure_reload(scrape, self.files[0].0, current.is_stale);
+
         for one in &current.certificates {
             let file = [("file", one.key)];
             scrape.labelled(
@@ -134,6 +137,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
         if *stamps == now {
             return;
         }
+
         let file = files[0].key;
         let served = self.certificates().swap_remove(0);
         let read =
@@ -143,6 +147,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
                     None => Ok(new),
                 }
             });
+
         match read {
             Ok(new) => {
                 *lock(&self.current) = new;
@@ -167,6 +172,7 @@ impl<T: Clone + Send + 'static> Renewed<T> {
             Vec::from_iter(all.map(|what| format!("the certificate `{}` {what}", one.key)))
         };
         let concerns: Vec<_> = self.certificates().iter().flat_map(about).collect();
+
         for concern in concerns.iter().filter(|concern| !said.contains(concern)) {
             tracing::warn!("{concern}; replace the file (no restart is needed)");
         }
@@ -181,10 +187,12 @@ impl<T> Loaded<T> {
             Some(callers) => callers.judge(&identity.chain),
             None => Certificate::of_link(files[0].key, identity.chain.clone()),
         }];
+
         for ca in &files[2..] {
             let last = Chain::of_anchors(&read_certificates(*ca)?);
             certificates.extend(last.map(|chain| Certificate::of_link(ca.key, chain)));
         }
+
         Ok(Self {
             made: make(identity, &files[2..])?,
             certificates,

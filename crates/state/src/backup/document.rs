@@ -123,6 +123,7 @@ impl Document {
             sealed: key.sealed.to_bytes(),
             escrow: key.escrow.clone(),
         };
+
         Self {
             v: Version1,
             created: parts.created,
@@ -167,6 +168,7 @@ impl Document {
                 ciphertext: wrap.ciphertext.clone(),
             },
         };
+
         let wraps: Vec<_> = self.wraps.iter().map(wrap).collect();
         check_wraps(chain, &wraps)?;
         Ok(wraps)
@@ -183,6 +185,7 @@ impl Document {
         if !names.eq(Table::ALL.map(Table::name)) {
             return Err(BackupError::Tables);
         }
+
         let (mut rows, mut macs) = (Rows::default(), std::collections::BTreeMap::new());
         for (table, json) in Table::ALL.into_iter().zip(tables) {
             if !json.rows.is_sorted_by(|a, b| a.key < b.key) {
@@ -195,6 +198,7 @@ impl Document {
             let count = i64::try_from(json.rows.len()).expect("rows fit into 63 bits");
             macs.insert(table, (count, json.mac));
         }
+
         Ok(Stored {
             generation: *generation,
             root: *mac,
@@ -216,6 +220,7 @@ impl RegistryJson {
             mac: stored.tables.get(&table).map_or([0; 32], |(_, mac)| *mac),
             rows: stored.rows.table(table).iter().map(row).collect(),
         };
+
         Self {
             generation: stored.generation,
             mac: stored.root,
@@ -255,6 +260,7 @@ fn read_canonical<T: Serialize + DeserializeOwned>(
         what,
         detail: error.to_string(),
     })?;
+
     if to_bytes(&value) == line {
         Ok(value)
     } else {

@@ -1,4 +1,4 @@
-//! Errors from reading or making a backup.
+//! Errors from reading or creating a backup.
 
 use quorum::{AdminChainError, ChainError, Name};
 

@@ -49,6 +49,7 @@ impl BackupKey {
         for secret in masters {
             extract.input_ikm(&*secret.to_be_bytes());
         }
+
         let (_, hkdf) = extract.finalize();
         let mut key = Zeroizing::new([0; 32]);
         hkdf.expand(b"dta backup mac v1", &mut *key)

@@ -1,4 +1,4 @@
-//! Making a backup of an open state directory.
+//! Creates a backup of an open state directory.
 
 use quorum::{AdminChain, Name, Timestamp};
 
@@ -39,6 +39,7 @@ impl StateDir {
         let registry = Registry::from_rows(stored.generation, &rows)?;
         let masters =
             open_masters(&registry, |master| key.open_master(master)).map_err(StateError::from)?;
+
         let admin = self.admin_chain()?;
         let document = Document::new(&Parts {
             created: facts.now,
@@ -52,6 +53,7 @@ impl StateDir {
             stored: &stored,
             checkpoint: facts.checkpoint,
         });
+
         let document = document.to_bytes();
         let first = super::first_lines(&document).last();
         let sha256 = hash(first.expect("every document has a version"), &document);
@@ -60,6 +62,7 @@ impl StateDir {
             mac: self.backup_key(key)?.with(&masters).mac(&sha256),
             signature: sign(&BACKUP.frame(&sha256)).map_err(MakeBackupError::Sign)?,
         };
+
         let backup = Backup::parse(&Backup::join(&document, &trailer.to_bytes()))?;
         backup.open(key)?;
         Ok(backup)

@@ -8,7 +8,7 @@
 //! which D-TA the backup belongs to. The MAC key derives from the **backup key** and the master secrets. So the MAC
 //! proves that an unlocked D-TA made the file, not just somebody who could write files or sign with the HSM.
 //!
-//! [`Backup::parse`] runs every check that needs no secret. [`Backup::open`] opens a backup with both locks, and
+//! [`Backup::parse`] runs every check that needs no secret. [`Backup::open`] decrypts a backup with both locks, and
 //! [`Backup::open_with_domain`] with the domain set.
 
 mod document;
@@ -67,11 +67,13 @@ impl Backup {
         if bytes.len() > LONGEST_BACKUP {
             return Err(BackupError::TooLong(bytes.len()));
         }
+
         let [first, document, trailer] = split(bytes)?;
         let trailer = Trailer::read(trailer)?;
         if trailer.sha256 != hash(first, document) {
             return Err(BackupError::Damaged);
         }
+
         let parsed = Document::read(document)?;
         let chain = ManifestChain::verify(parsed.chain.clone())?;
         let signed = chain
@@ -86,6 +88,7 @@ impl Backup {
         if signed.is_none() {
             return Err(BackupError::NotSigned(parsed.node));
         }
+
         let wraps = parsed.wraps(&chain)?;
         let admin = parsed.admin(&chain)?.to_vec();
         let stored = parsed.stored()?;
@@ -120,6 +123,7 @@ impl Backup {
         let first = lines
             .iter()
             .find(|first| Some(hash(first, document)) == sha256);
+
         [
             first.unwrap_or(&lines[0]),
             &b"\n"[..],
@@ -173,12 +177,12 @@ impl Backup {
         &self.document.checkpoint
     }
 
-    /// The registry's generation. Until the backup is opened, only the node key vouches for it.
+    /// The registry's generation. Until the backup is decrypted, only the node key attests it.
     pub fn generation(&self) -> u64 {
         self.stored.generation
     }
 
-    /// The registry's root. Until the backup is opened, only the node key vouches for it.
+    /// The registry's root. Until the backup is decrypted, only the node key attests it.
     pub fn root(&self) -> [u8; 32] {
         self.stored.root
     }
@@ -226,7 +230,7 @@ impl Backup {
         }
     }
 
-    /// Opens the backup with the K of its epoch and returns the registry. Checks all row MACs, the backup key, the
+    /// Decrypts the backup with the K of its epoch and returns the registry. Checks all row MACs, the backup key, the
     /// file's MAC and the audit log's key. Compares every master secret with its commitment.
     ///
     /// # Errors
@@ -235,9 +239,11 @@ impl Backup {
         if *key.context() != SealContext::of(&self.chain) {
             return Err(BackupError::OtherKey);
         }
+
         let rows = Macs::new(key).check(&self.stored)?;
         let backup_key = key.open_backup_key(&self.document.backup_key.sealed()?)?;
         let registry = Registry::from_rows(self.stored.generation, &rows)?;
+
         let masters = open_masters(&registry, |master| key.open_master(master))?;
         self.check_mac(&backup_key, &masters)?;
         key.open_log_key(&self.document.log_key.sealed()?)?;
@@ -257,8 +263,8 @@ pub(crate) fn open_masters<E>(
 /// The first lines that a backup of this document may have. The last is the one to write.
 ///
 /// A backup has the lowest version that can hold it, so that earlier releases read most backups. Version 2 allows
-/// parts, version 3 their orders, and version 4 a revocation's requested day.
-/// Release 0.4.0 wrote orders into version 2.
+/// threshold shares, version 3 their split orders, and version 4 a revocation's requested day. Release 0.4.0 wrote
+/// split orders into version 2.
 fn first_lines(document: &[u8]) -> &'static [&'static [u8]] {
     // Rows are JSON inside JSON strings, and no other row has members of these names.
     let has = |member: &[u8]| document.windows(member.len()).any(|bytes| bytes == member);

@@ -20,6 +20,7 @@ impl StateDir {
         let document = &backup.document;
         let log_key = document.log_key.sealed()?;
         let backup_key = document.backup_key.sealed()?;
+
         let state = Self::make(path, |db| {
             insert_chain(db, &backup.chain)?;
             insert_admin(db, &backup.admin)?;

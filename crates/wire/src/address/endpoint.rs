@@ -28,6 +28,7 @@ impl Endpoint {
         if uri.scheme_str() != Some("https") || !bare {
             return Err(expected());
         }
+
         let shown = authority.host().to_ascii_lowercase();
         let host = bare_host(&shown).ok_or_else(expected)?.to_owned();
         let port = match &authority.as_str()[authority.host().len()..] {
@@ -35,6 +36,7 @@ impl Endpoint {
             // Refuse an invalid port, which would otherwise silently become 443.
             rest => port(rest).ok_or_else(expected)?,
         };
+
         let public_authority = match port {
             443 => shown.clone(),
             _ => format!("{shown}:{port}"),

@@ -8,7 +8,7 @@ pub use endpoint::Endpoint;
 pub use origin::WebOrigin;
 pub use range::IpRange;
 
-/// Why a text is no [`IpRange`] or [`WebOrigin`].
+/// Why a string is not a valid [`IpRange`] or [`WebOrigin`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AddressError {
     #[error("{text:?} is not an address range such as 192.0.2.0/24 or 2001:db8::/32")]

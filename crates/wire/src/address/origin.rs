@@ -40,19 +40,23 @@ fn is_origin(text: &str) -> bool {
         Some(("http", rest)) => (rest, true, "80"),
         _ => return false,
     };
+
     let (host, port) = match rest.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
         _ => (rest, None),
     };
+
     let port_fits = port.is_none_or(|port| {
         let digits = port.bytes().all(|byte| byte.is_ascii_digit()) && !port.starts_with('0');
         digits && port != default_port && port.parse::<u16>().is_ok()
     });
+
     let host_fits = if local {
         host == "localhost"
     } else {
         is_host(host)
     };
+
     port_fits && host_fits
 }
 
@@ -64,6 +68,7 @@ fn is_host(host: &str) -> bool {
         let parsed = address.parse::<std::net::Ipv6Addr>();
         return parsed.is_ok_and(|parsed| parsed.to_string() == address);
     }
+
     let label = |label: &str| {
         let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         (1..=63).contains(&label.len())

@@ -25,11 +25,12 @@ impl IpRange {
             && network(address, self.prefix) == network(self.first, self.prefix)
     }
 
-    /// Whether `ranges` together contain each of its addresses.
+    /// Whether `ranges` together contain every address of this range.
     pub fn is_within<'a>(&self, ranges: impl IntoIterator<Item = &'a Self>) -> bool {
         let alike = |range: &&Self| range.first.is_ipv4() == self.first.is_ipv4();
         let mut spans: Vec<_> = ranges.into_iter().filter(alike).map(Self::span).collect();
         spans.sort_unstable();
+
         let (mut next, end) = self.span();
         for (first, last) in spans {
             if (first..=last).contains(&next) {
@@ -39,6 +40,7 @@ impl IpRange {
                 next = last + 1;
             }
         }
+
         false
     }
 
@@ -69,6 +71,7 @@ impl FromStr for IpRange {
         let malformed = || AddressError::IpRange {
             text: text.to_owned(),
         };
+
         let (address, prefix) = match text.split_once('/') {
             Some((address, prefix)) => (address, Some(prefix)),
             None => (text, None),
@@ -82,10 +85,12 @@ impl FromStr for IpRange {
             }
             Some(_) => return Err(malformed()),
         };
+
         // An IPv4-mapped IPv6 range would never match.
         if prefix > width || address.to_canonical() != address {
             return Err(malformed());
         }
+
         let first = network(address, prefix);
         let first = match address {
             IpAddr::V4(_) => IpAddr::V4(u32::try_from(first).expect("32 bits went in").into()),
@@ -97,6 +102,7 @@ impl FromStr for IpRange {
                 range: Self { first, prefix }.to_string(),
             });
         }
+
         Ok(Self { first, prefix })
     }
 }

@@ -16,22 +16,22 @@ use crate::signature::ResponseCertificate;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Introduction {
-    /// What every release of a D-TA says.
+    /// The members that every release of a D-TA sends.
     #[serde(flatten)]
     pub info: AuthorityInfo,
     /// What the caller's policy allows. Absent if the request was not signed, or the D-TA is of an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operations: Option<Vec<Operation>>,
-    /// The caller's master keys that are parts of a group's key, oldest first.
+    /// The caller's master keys that are threshold shares of a group's key, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<PartInfo>,
-    /// Present if the audit log has begun anew, and the request was signed.
+    /// Present if the D-TA has started a new audit log, and the request was signed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_began: Option<LogBeginning>,
 }
 
 impl Introduction {
-    /// Says no more than `info`.
+    /// A reply with `info` and none of the optional members.
     pub fn of(info: AuthorityInfo) -> Self {
         Self {
             info,
@@ -67,14 +67,14 @@ named!(
     }
 );
 
-/// Why a D-TA's audit log has begun anew, as its first entry says.
+/// Why a D-TA has started a new audit log, according to the log's first entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogBeginning {
-    /// When, in seconds since 1970.
+    /// When the log was started, in seconds since 1970.
     pub time: u64,
-    /// What had happened.
+    /// How the earlier log was lost.
     pub cause: LogCause,
-    /// SHA-256 of the backup from which the D-TA came back.
+    /// SHA-256 of the backup from which the D-TA was restored or recovered.
     pub backup: base::Hash,
     /// When that backup was made. A recovery does not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -91,7 +91,7 @@ named!(
     }
 );
 
-/// A master key that is one party's part of a group's key.
+/// A master key that is one party's threshold share of a group's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartInfo {
     /// The version.

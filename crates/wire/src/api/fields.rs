@@ -236,6 +236,7 @@ fn parse_date(text: &str) -> Option<PermitDate> {
     if !shape {
         return None;
     }
+
     let month = Month::try_from(text[5..7].parse::<u8>().ok()?).ok()?;
     let date =
         Date::from_calendar_date(text[..4].parse().ok()?, month, text[8..].parse().ok()?).ok()?;
@@ -429,6 +430,7 @@ pub(crate) fn decode_hex(text: &str, bytes: &mut [u8]) -> Result<(), String> {
             text.chars().count()
         ));
     }
+
     hex::decode_to_slice(text, bytes).map_err(|_| {
         let position = text
             .bytes()

@@ -8,7 +8,8 @@ use serde_json::{Map, Value};
 use super::fields::FieldError;
 use super::shares::{from_json, to_json};
 
-/// The maximum number of sizes in one request for proofs. It bounds the tiles that a stranger can have read.
+/// The maximum number of sizes in one request for proofs. It limits how many tiles an unauthenticated caller can make
+/// the D-TA read.
 pub const MAX_PROOF_SIZES: usize = 4;
 
 /// The query of `GET /v1/log`.
@@ -27,15 +28,18 @@ impl ProofQuery {
         let Some(query) = query.filter(|query| !query.is_empty()) else {
             return Ok(Self::default());
         };
+
         let list = query
             .strip_prefix("from=")
             .ok_or_else(|| FieldError::new("query", "expected nothing or from=SIZE,SIZE"))?;
+
         // Most libraries escape a comma.
         let list = list.replace("%2C", ",").replace("%2c", ",");
         if list.split(',').count() > MAX_PROOF_SIZES {
             let reason = format!("expected at most {MAX_PROOF_SIZES} sizes");
             return Err(FieldError::new("from", reason));
         }
+
         let sizes = list.split(',').map(|size| number("from", size));
         let sizes = sizes.collect::<Result<_, _>>()?;
         Ok(Self { sizes })
@@ -69,7 +73,7 @@ pub struct LogProof {
 }
 
 impl LogProofs {
-    /// Reads a body. The node key's signature in the checkpoint vouches for all of it.
+    /// Parses a body. The node key's signature on the checkpoint authenticates all of it.
     ///
     /// # Errors
     /// [`FieldError`] says what is wrong.
@@ -106,6 +110,7 @@ impl PageQuery {
                 _ => return Err(FieldError::new("query", "expected from=INDEX&to=INDEX")),
             }
         }
+
         let from = from.unwrap_or(0);
         Ok(Self { from, to })
     }
@@ -117,14 +122,14 @@ impl PageQuery {
     }
 }
 
-/// Body of the reply to `GET /v1/log/entries`: what a stretch of the log says about the caller.
+/// Body of the reply to `GET /v1/log/entries`: what a range of the log says about the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPage {
     /// The index of the first entry that was not read.
     pub next: u64,
     /// The size of the latest checkpoint. No entry beyond it is read.
     pub size: u64,
-    /// Whether the entries before `next` have left the log for an archive, so that none was read.
+    /// Whether the entries before `next` have been archived, so that none was read.
     pub gap: bool,
     /// The time of the last entry that was read, whoever it is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -149,7 +154,7 @@ pub struct LoggedEntry {
     pub fields: Map<String, Value>,
 }
 
-/// What a page counts for one day.
+/// The numbers of permits and refusals on one day of a [`LogPage`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DayCount {
     /// The day on which the entries were written, in UTC.

@@ -73,8 +73,8 @@ pub(crate) fn is_json(content_type: &str) -> bool {
 /// The media type of a streamed reply, for time permits only. A client requests it in `Accept`.
 pub const NDJSON_MEDIA_TYPE: &str = "application/x-ndjson";
 
-/// The header field with which a client asks for proofs in version 2 (RFC 7240). A member of the body would not do,
-/// because a D-TA that has only version 1 refuses members that it does not know.
+/// The header field with which a client asks for version 2 proofs (RFC 7240). It cannot be a member of the body,
+/// because a D-TA that has only version 1 refuses unknown members.
 pub const PREFER_PROOF_V2: (&str, &str) = ("prefer", "proof=2");
 
 /// The maximum size of a request body in bytes, except for time permits.

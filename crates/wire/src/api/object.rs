@@ -54,7 +54,7 @@ impl Fields {
             .transpose()
     }
 
-    /// Takes a required array of 1 to `most` strings and parses each with `FromStr`.
+    /// Takes a required array of 1 to `max` strings and parses each with `FromStr`.
     ///
     /// # Errors
     /// If it is missing, not an array, empty or too long, or an element is refused.
@@ -72,6 +72,7 @@ impl Fields {
             let reason = format!("expected 1 to {most} elements, got {}", elements.len());
             return Err(FieldError::new(name, reason));
         }
+
         elements
             .iter()
             .enumerate()
@@ -79,7 +80,7 @@ impl Fields {
             .collect()
     }
 
-    /// Takes a required integer from 1 to `most`.
+    /// Takes a required integer from 1 to `max`.
     ///
     /// # Errors
     /// If it is missing, not an integer, or outside that range.
@@ -220,6 +221,7 @@ impl<'de> Deserialize<'de> for UniqueMap {
                 unique_members(access).map(UniqueMap)
             }
         }
+
         deserializer.deserialize_map(UniqueVisitor)
     }
 }
@@ -289,6 +291,7 @@ impl<'de> Deserialize<'de> for Unique {
                 unique_members(access).map(Value::Object)
             }
         }
+
         deserializer.deserialize_any(ValueVisitor).map(Unique)
     }
 }

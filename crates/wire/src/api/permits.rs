@@ -64,6 +64,7 @@ impl TimePermitRequest {
             first_chunk: fields.index("first_chunk")?,
         };
         fields.finish()?;
+
         let mut seen = HashSet::new();
         if let Some(at) = request.identities.iter().position(|one| !seen.insert(one)) {
             return Err(FieldError::new(
@@ -71,9 +72,11 @@ impl TimePermitRequest {
                 "is a duplicate",
             ));
         }
+
         if request.from.plus_days(request.days.into()).is_none() {
             return Err(FieldError::new("days", "extends past the year 9999"));
         }
+
         let (first, chunks) = (request.first_chunk, request.chunk_count());
         if first >= chunks {
             let reason = format!(
@@ -81,6 +84,7 @@ impl TimePermitRequest {
             );
             return Err(FieldError::new("first_chunk", reason));
         }
+
         Ok(request)
     }
 
@@ -180,7 +184,8 @@ pub struct PermitChunk {
     pub key: KeyVersion,
     /// The master key's commitment.
     pub commitment: CommitmentHex,
-    /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
+    /// Whether that key is one party's threshold share of a group's key. What such keys issue is interpolated, never
+    /// added.
     #[serde(default, skip_serializing_if = "super::shares::is_false")]
     pub part: bool,
     /// One proof for all the permits, in order. Present if it was requested and the chunk has permits. Its context is
@@ -234,12 +239,14 @@ pub fn chunks_document(
     next_chunk: Option<u32>,
 ) -> Zeroizing<Vec<u8>> {
     const OPENING: &[u8] = b"{\"chunks\":[";
+
     let end = match next_chunk {
         Some(next) => format!("],\"next_chunk\":{next}}}"),
         None => "]}".to_owned(),
     };
     let length =
         OPENING.len() + end.len() + chunks.iter().map(|chunk| chunk.len() + 1).sum::<usize>();
+
     let mut document = Zeroizing::new(Vec::with_capacity(length));
     document.extend_from_slice(OPENING);
     for (number, chunk) in chunks.iter().enumerate() {
@@ -249,6 +256,7 @@ pub fn chunks_document(
         document.extend_from_slice(chunk);
     }
     document.extend_from_slice(end.as_bytes());
+
     document
 }
 

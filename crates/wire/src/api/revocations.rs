@@ -111,6 +111,7 @@ impl RevocationQuery {
         let Some(query) = query.filter(|query| !query.is_empty()) else {
             return Ok(Self::default());
         };
+
         let after = query
             .strip_prefix("after=")
             .ok_or_else(|| FieldError::new("query", "expected nothing or after=IDENTITY"))?;

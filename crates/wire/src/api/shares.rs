@@ -63,7 +63,8 @@ pub struct ClientShareReply {
     pub key: KeyVersion,
     /// The master key's commitment. A client compares it with its pin, and trusts only the pin.
     pub commitment: CommitmentHex,
-    /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
+    /// Whether that key is one party's threshold share of a group's key. What such keys issue is interpolated, never
+    /// added.
     #[serde(default, skip_serializing_if = "is_false")]
     pub part: bool,
     /// The proof, if requested. Its context is [`super::share_proof_context`].
@@ -134,7 +135,8 @@ pub struct ServerShareReply {
     pub key: KeyVersion,
     /// The master key's commitment.
     pub commitment: CommitmentHex,
-    /// Whether that key is one party's part of a group's key. Shares of parts are interpolated, never added.
+    /// Whether that key is one party's threshold share of a group's key. What such keys issue is interpolated, never
+    /// added.
     #[serde(default, skip_serializing_if = "is_false")]
     pub part: bool,
     /// 32 random bytes.
@@ -170,6 +172,7 @@ pub(crate) fn to_secret_json<T: Serialize>(value: &T) -> Zeroizing<Vec<u8>> {
     let holds = "bodies hold strings, integers and booleans only";
     let mut length = Length(0);
     serde_json::to_writer(&mut length, value).expect(holds);
+
     let mut json = Zeroizing::new(Vec::with_capacity(length.0));
     serde_json::to_writer(&mut *json, value).expect(holds);
     json

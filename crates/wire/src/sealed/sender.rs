@@ -57,7 +57,7 @@ fn encrypt(
     let key = expand::<32>(SUITE, &secret, b"key", &context)?;
     let nonce = expand::<NONCE_LEN>(SUITE, &secret, b"base_nonce", &context)?;
 
-    // The room for the tag keeps the vector from moving, which would leave the plaintext behind.
+    // Reserve room for the tag: a reallocation would leave a copy of the plaintext behind.
     let mut ciphertext = Vec::with_capacity(plaintext.len() + CHACHA20_POLY1305.tag_len());
     ciphertext.extend_from_slice(plaintext);
     let key = LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &*key)?);
@@ -90,6 +90,7 @@ fn expand<const N: usize>(
             self.0
         }
     }
+
     let mut out = Zeroizing::new([0; N]);
     let labelled = [&(N as u16).to_be_bytes(), VERSION, suite, label, info];
     prk.expand(&labelled, Length(N))?.fill(&mut *out)?;

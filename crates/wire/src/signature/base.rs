@@ -18,6 +18,7 @@ pub(super) fn signature_base<'v>(
         component.push(&mut base);
         base.extend([": ", &value, "\n"]);
     }
+
     base.push_str("\"@signature-params\": ");
     input.push_params(&mut base);
     Ok(base)
@@ -45,6 +46,7 @@ pub(crate) fn single_field<'a>(
     let Some((_, value)) = lines.next() else {
         return Ok(None);
     };
+
     if lines.next().is_some() {
         return Err(format!("header field `{name}` occurs more than once"));
     }
@@ -53,6 +55,7 @@ pub(crate) fn single_field<'a>(
             "header field `{name}` is longer than {MAX_FIELD} bytes"
         ));
     }
+
     // Unlike `all`, a fold looks at many bytes at once.
     let is_visible = (value.iter()).fold(true, |all, byte| all & (b' '..=b'~').contains(byte));
     match std::str::from_utf8(value) {

@@ -80,15 +80,18 @@ impl ResponseCertificate {
         if self.statement.v != 1 {
             return Err(CertificateError::Version(self.statement.v));
         }
+
         let signature = hex::decode(&self.signature).map_err(|_| CertificateError::Signature)?;
         node_key
             .verify(&self.statement.message(), &signature)
             .map_err(|_| CertificateError::Signature)?;
+
         if self.statement.authority != *authority {
             return Err(CertificateError::Authority {
                 found: self.statement.authority,
             });
         }
+
         match VerifyingKey::from_hex(&self.statement.public_key)? {
             key @ VerifyingKey::Ed25519(_) => Ok(key),
             VerifyingKey::EcdsaP256(_) => Err(CertificateError::NotEd25519),

@@ -103,7 +103,7 @@ pub fn signers_time(
 pub struct VerifiedHead(Claim);
 
 impl VerifiedHead {
-    /// When it was signed, unix seconds.
+    /// When the request was signed, in seconds since 1970.
     pub fn created(&self) -> u64 {
         self.0.shape.created
     }
@@ -140,10 +140,12 @@ impl Claim {
             let detail = format!("`{DTA_AUTHORITY}` must be {}", expected.authority_id_hex);
             return Err(Problem::new(ProblemType::WrongAuthority, detail));
         }
+
         let key = key(&shape.keyid).ok_or_else(|| {
             let detail = format!("no signing key {:?} is registered here", shape.keyid);
             Problem::new(ProblemType::UnknownKey, detail)
         })?;
+
         let claim = Claim { shape, key };
         if claim.key.algorithm() != claim.shape.algorithm {
             let detail = format!(
@@ -266,6 +268,7 @@ pub fn sign_request(
         headers.push((CONTENT_TYPE, crate::api::JSON_MEDIA_TYPE.to_owned()));
         headers.push((CONTENT_DIGEST, content_digest(request.body)));
     }
+
     let number = |seconds: u64| Bare::Integer(i64::try_from(seconds).unwrap_or(i64::MAX));
     let keyid = key.verifying_key().keyid();
     let text = |value| Bare::Text(Cow::Borrowed(value));
@@ -283,6 +286,7 @@ pub fn sign_request(
             ("tag", text(REQUEST_TAG)),
         ],
     };
+
     let query = query_component(request.query);
     let base = signature_base(&input, |component| {
         Some(Cow::from(match &*component.name {
@@ -294,6 +298,7 @@ pub fn sign_request(
         }))
     })
     .expect("every component of the profile has a value here");
+
     let signature = key.sign(base.as_bytes())?;
     headers.push((SIGNATURE_INPUT, input.serialize()));
     headers.push((SIGNATURE, serialize_bytes_member(LABEL, &signature)));

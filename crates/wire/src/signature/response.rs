@@ -121,6 +121,7 @@ pub fn sign_response(
             ("tag", text(RESPONSE_TAG)),
         ],
     };
+
     let checkpoint = serialize_bytes(response.checkpoint.as_bytes());
     let covered = Covered {
         status: response.status,
@@ -131,6 +132,7 @@ pub fn sign_response(
     let base =
         base(&input, request, &covered).expect("every component of the profile has a value here");
     let signature = key.sign(base.as_bytes())?;
+
     let mut fields = vec![
         (CONTENT_TYPE, response.content_type.to_owned()),
         (CONTENT_DIGEST, digest),
@@ -160,9 +162,11 @@ pub fn verify_response(
     let (Some(input), Some(signature)) = (field(SIGNATURE_INPUT)?, field(SIGNATURE)?) else {
         return Err(ResponseError::Unsigned);
     };
+
     let unreadable = |error: super::structured::Unreadable| ResponseError::Malformed(error.0);
     let input = SignatureInput::parse(input).map_err(unreadable)?;
     let (label, signature) = parse_bytes_member(signature).map_err(unreadable)?;
+
     let mut covered = input.components.clone();
     let mut demanded = components(request);
     covered.sort_by_key(Component::serialize);
@@ -171,14 +175,17 @@ pub fn verify_response(
         return Err(ResponseError::Coverage);
     }
     let created = check_parameters(&input.parameters, key)?;
+
     let missing = |name: &str| ResponseError::Malformed(format!("`{name}` is missing"));
     let digest = field(CONTENT_DIGEST)?.ok_or_else(|| missing(CONTENT_DIGEST))?;
     let content_type = field(CONTENT_TYPE)?.ok_or_else(|| missing(CONTENT_TYPE))?;
     let checkpoint = field(CHECKPOINT)?.ok_or_else(|| missing(CHECKPOINT))?;
+
     let (algorithm, claimed) = parse_bytes_member(digest).map_err(unreadable)?;
     if algorithm != "sha-256" || claimed[..] != Sha256::digest(body)[..] {
         return Err(ResponseError::Digest);
     }
+
     let covered = Covered {
         status: parts.status,
         digest,
@@ -188,12 +195,14 @@ pub fn verify_response(
     let base = base(&input, request, &covered).ok_or(ResponseError::Coverage)?;
     key.verify(base.as_bytes(), &signature)
         .map_err(|_| ResponseError::BadSignature)?;
+
     if created.abs_diff(now_unix) > WINDOW_SECONDS + SKEW_SECONDS {
         return Err(ResponseError::Stale {
             created,
             now: now_unix,
         });
     }
+
     let note = parse_bytes(checkpoint).map_err(unreadable)?;
     let checkpoint = String::from_utf8(note)
         .map_err(|_| ResponseError::Malformed(format!("`{CHECKPOINT}` is not UTF-8")))?;
@@ -318,6 +327,7 @@ fn check_parameters(
     if names != ["alg", "created", "keyid", "tag"] {
         return Err(ResponseError::Coverage);
     }
+
     let mut created = None;
     for (name, value) in parameters {
         match (*name, value) {
@@ -334,5 +344,6 @@ fn check_parameters(
             _ => return Err(ResponseError::Coverage),
         }
     }
+
     created.ok_or(ResponseError::Coverage)
 }

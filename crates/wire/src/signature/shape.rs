@@ -1,4 +1,4 @@
-//! The shape of a signed request: the profile's rules that depend on neither the verifier nor the time.
+//! Parses a request's signature, and applies those rules of the profile that do not depend on the signer's key.
 
 use std::borrow::Cow;
 
@@ -82,6 +82,7 @@ impl Shape {
         public_authority: &str,
     ) -> Result<Shape, Problem> {
         check_target(parts)?;
+
         let field = |name| single_field(&parts.headers, name).map_err(malformed);
         let (input_field, signature_field) = match (field(SIGNATURE_INPUT)?, field(SIGNATURE)?) {
             (Some(input), Some(signature)) => (input, signature),
@@ -92,6 +93,7 @@ impl Shape {
             (Some(_), None) => return Err(malformed("`signature-input` without `signature`")),
             (None, Some(_)) => return Err(malformed("`signature` without `signature-input`")),
         };
+
         let input = SignatureInput::parse(input_field)
             .map_err(|error| malformed(format!("`signature-input`: {error}")))?;
         let (label, signature) = parse_bytes_member(signature_field)
@@ -100,8 +102,10 @@ impl Shape {
             let detail = "`signature-input` and `signature` must have the same label";
             return Err(malformed(detail));
         }
+
         check_coverage(&input.components, content)?;
         let parameters = Parameters::of(&input.parameters)?;
+
         let dta_authority = field(DTA_AUTHORITY)?
             .ok_or_else(|| malformed(format!("header field `{DTA_AUTHORITY}` is missing")))?;
         if field("content-encoding")?.is_some() {
@@ -111,6 +115,7 @@ impl Shape {
             Content::Absent => None,
             Content::Present => Some(check_content(field(CONTENT_TYPE)?, field(CONTENT_DIGEST)?)?),
         };
+
         Ok(Shape {
             signature,
             signature_field: signature_field.to_owned(),
@@ -134,6 +139,7 @@ impl Shape {
             );
             return Err(Problem::new(ProblemType::TooEarly, detail));
         }
+
         if self.expires.saturating_add(SKEW_SECONDS) < now {
             let detail = format!(
                 "`expires` was {}, but it is {now} here: your clock is {} s behind the D-TA's, or the request was held up",
@@ -168,6 +174,7 @@ fn base(
 pub(crate) fn check_target(parts: &RequestParts<'_>) -> Result<(), Problem> {
     let visible = |text: &str| text.bytes().all(|byte| (b'!'..=b'~').contains(&byte));
     let token = |text: &str| text.bytes().all(|byte| byte.is_ascii_uppercase());
+
     if parts.method.is_empty() || !token(parts.method) {
         return Err(malformed("the method must be upper-case letters"));
     }
@@ -205,6 +212,7 @@ fn check_coverage(components: &[Component<'_>], content: Content) -> Result<(), 
             return Err(insufficient(detail));
         }
     }
+
     match required(content).find(|name| components.iter().all(|found| found.name != *name)) {
         None => Ok(()),
         Some(name) => {
@@ -214,12 +222,13 @@ fn check_coverage(components: &[Component<'_>], content: Content) -> Result<(), 
     }
 }
 
-/// The digest that the request claims for its body.
+/// Checks the two content fields, and returns the digest that the request claims for its body.
 fn check_content(kind: Option<&str>, digest: Option<&str>) -> Result<[u8; 32], Problem> {
     if !kind.is_some_and(crate::api::is_json) {
         let detail = format!("`content-type` must be {}", crate::api::JSON_MEDIA_TYPE);
         return Err(malformed(detail));
     }
+
     let digest = digest.ok_or_else(|| malformed("header field `content-digest` is missing"))?;
     let (algorithm, bytes) = parse_bytes_member(digest)
         .map_err(|error| malformed(format!("`content-digest`: {error}")))?;
@@ -253,6 +262,7 @@ impl Parameters {
                 )));
             }
         }
+
         let find = |wanted: &str| {
             let found = parameters.iter().find(|(name, _)| *name == wanted);
             found.map(|(_, value)| value).ok_or_else(|| {
@@ -277,20 +287,24 @@ impl Parameters {
         if text("tag")? != REQUEST_TAG {
             return Err(malformed(format!("`tag` must be \"{REQUEST_TAG}\"")));
         }
+
         let (created, expires) = (seconds("created")?, seconds("expires")?);
         if expires <= created || expires - created > WINDOW_SECONDS {
             let detail = format!("`expires` must be 1 to {WINDOW_SECONDS} seconds after `created`");
             return Err(malformed(detail));
         }
+
         let nonce = text("nonce")?
             .parse()
             .map_err(|reason| malformed(format!("`nonce`: {reason}")))?;
         let algorithm = Algorithm::from_name(text("alg")?)
             .ok_or_else(|| malformed("`alg` must be \"ed25519\" or \"ecdsa-p256-sha256\""))?;
+
         let keyid = text("keyid")?;
         if keyid.is_empty() || keyid.len() > 64 {
             return Err(malformed("`keyid` must have 1 to 64 characters"));
         }
+
         Ok(Parameters {
             created,
             expires,

@@ -55,6 +55,7 @@ impl<'a> SignatureInput<'a> {
         let label = reader.key()?;
         reader.expect('=')?;
         let components = reader.inner_list()?;
+
         let mut parameters = Vec::with_capacity(USUAL_MEMBERS);
         while reader.eat(';') {
             let name = reader.key()?;
@@ -62,6 +63,7 @@ impl<'a> SignatureInput<'a> {
             parameters.push((name, reader.bare_item()?));
         }
         reader.end()?;
+
         Ok(Self {
             label,
             components,
@@ -87,6 +89,7 @@ impl<'a> SignatureInput<'a> {
             component.push(text);
         }
         text.push(')');
+
         for (name, value) in &self.parameters {
             text.extend([";", name, "="]);
             match value {
@@ -135,6 +138,7 @@ pub(super) fn parse_bytes_member(value: &str) -> Result<(&str, Vec<u8>), Unreada
     reader.expect(':')?;
     let encoded = reader.until(':')?;
     reader.end()?;
+
     let bytes = STANDARD
         .decode(encoded)
         .map_err(|_| Unreadable("expected padded base64 between colons".into()))?;
@@ -263,6 +267,7 @@ impl<'a> Reader<'a> {
                 self.expect(' ')?;
             }
             let name = self.string()?;
+
             let start = self.at;
             while self.eat(';') {
                 self.key()?;
@@ -272,6 +277,7 @@ impl<'a> Reader<'a> {
                     )));
                 }
             }
+
             components.push(Component {
                 name,
                 parameters: &self.text[start..self.at],
@@ -298,6 +304,7 @@ impl<'a> Reader<'a> {
                 "expected an integer of 1 to 15 digits at position {start}"
             )));
         }
+
         let text = &self.text[start..self.at];
         if digits.starts_with('0') && text != "0" {
             return Err(Unreadable(
@@ -312,6 +319,7 @@ impl<'a> Reader<'a> {
     fn string(&mut self) -> Result<Cow<'a, str>, Unreadable> {
         self.expect('"')?;
         let mut text = Cow::from(self.run(|byte| !byte.is_ascii_control() && !needs_escape(byte)));
+
         loop {
             match self.bump() {
                 Some('"') => return Ok(text),

@@ -12,8 +12,8 @@
 //! A ticket for time permits has `"op":"time-permit"`, and `last` gives the last day that it allows.
 //!
 //! The device sends the ticket as `Authorization: DTA-Ticket ...`. The request body must name the ticket's identity,
-//! and a `recipient` key with the ticket's thumbprint. The reply is sealed to that key, so a thief who steals a ticket
-//! can neither read the reply nor redirect it to another key.
+//! and a `recipient` key with the ticket's thumbprint. The reply is encrypted to that key, so an attacker who steals a
+//! ticket can neither read the reply nor redirect it to another key.
 //!
 //! JOSE leaves a verifier many choices, and this module makes all of them. The header and the claims have exactly these
 //! members, with no duplicates. Any other member is refused, including `crit` and a key in the header (`jwk jku x5u
@@ -84,7 +84,7 @@ impl Grant {
 /// A ticket's claims.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Ticket {
-    /// The D-TA that it is for.
+    /// The D-TA that the ticket is for.
     #[serde(rename = "aud")]
     pub audience: AuthorityIdHex,
     /// Identifies the key that opens the reply.
@@ -99,7 +99,7 @@ pub struct Ticket {
     /// The ticket's id, never used before with this signing key.
     #[serde(rename = "jti", serialize_with = "as_text")]
     pub id: Nonce,
-    /// What it grants.
+    /// What the ticket grants.
     #[serde(flatten)]
     pub grant: Grant,
     /// The identity that the ticket is for.
@@ -126,16 +126,19 @@ impl Ticket {
             kid: String,
             typ: &'a str,
         }
+
         let public = key.verifying_key();
         let header = Header {
             alg: jose_name(public.algorithm()),
             kid: public.keyid(),
             typ: TYPE,
         };
+
         let part = |json: Vec<u8>| URL_SAFE_NO_PAD.encode(json);
         let header = base::json::canonical(&header);
         let claims = base::json::canonical(self);
         let signed = format!("{}.{}", part(header), part(claims));
+
         let signature = key.sign(signed.as_bytes())?;
         Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }

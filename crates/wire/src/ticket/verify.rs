@@ -52,9 +52,11 @@ impl VerifiedTicket {
             }
             (grant, _) => return denied(format!("the ticket is for {}", grant.operation())),
         }
+
         if identities != [self.ticket.subject] {
             return denied("the ticket is valid only for the identity that it names".to_owned());
         }
+
         let Some(recipient) = recipient else {
             let detail = "the reply to a ticket must be sealed: set `recipient`";
             return Err(Problem::new(ProblemType::RecipientRequired, detail));
@@ -62,6 +64,7 @@ impl VerifiedTicket {
         if Thumbprint::of(recipient) != self.ticket.confirmation.jkt {
             return denied("the ticket is for a key other than `recipient`".to_owned());
         }
+
         Ok(())
     }
 }
@@ -97,21 +100,25 @@ pub fn verify_ticket(
         let detail = format!("`aud` must be {}", expected.authority_id_hex);
         return Err(Problem::new(ProblemType::WrongAuthority, detail));
     }
+
     let key = key(&jws.keyid, &ticket.issuer).ok_or_else(|| {
         let (keyid, issuer) = (&jws.keyid, &ticket.issuer);
         let detail = format!("no signing key {keyid:?} of {issuer:?} is registered here");
         Problem::new(ProblemType::UnknownKey, detail)
     })?;
+
     let bad = |detail: String| Problem::new(ProblemType::BadSignature, detail);
     if jws.algorithm != key.algorithm() {
         let own = jose_name(key.algorithm());
         return Err(bad(format!("`alg` must be {own:?}, that of this key")));
     }
+
     check_time(ticket.expires, expected.now_unix)?;
     key.verify(jws.signed.as_bytes(), &jws.signature)
         .map_err(|_| {
             bad("the ticket's signature does not fit its key, header and claims".to_owned())
         })?;
+
     Ok(VerifiedTicket {
         keyid: jws.keyid,
         ticket: jws.ticket,
@@ -145,6 +152,7 @@ fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
     if parts.query.is_some() {
         return Err(malformed("a request with a ticket has no query"));
     }
+
     let field = |name| single_field(&parts.headers, name).map_err(malformed);
     let authorization = field("authorization")?;
     if field("signature")?.is_some() || field("signature-input")?.is_some() {
@@ -153,6 +161,7 @@ fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
     if field("content-encoding")?.is_some() {
         return Err(malformed("`content-encoding` is not supported"));
     }
+
     let text = authorization
         .and_then(|value| value.split_once(' '))
         .and_then(|(scheme, text)| scheme.eq_ignore_ascii_case(SCHEME).then_some(text));
@@ -163,6 +172,7 @@ fn find<'a>(parts: &RequestParts<'a>) -> Result<&'a str, Problem> {
             None => Problem::new(ProblemType::Unsigned, detail),
         }
     })?;
+
     if !field("content-type")?.is_some_and(crate::api::is_json) {
         return Err(malformed(format!(
             "`content-type` must be {JSON_MEDIA_TYPE}"
@@ -179,6 +189,7 @@ fn check_time(expires: u64, now: u64) -> Result<(), Problem> {
         );
         return Err(Problem::new(ProblemType::Expired, detail));
     }
+
     if expires > now.saturating_add(LIFE_SECONDS + SKEW_SECONDS) {
         let detail = format!(
             "`exp` is {expires}, more than {LIFE_SECONDS} seconds from now ({now}): the ticket's lifetime is {} s \
@@ -206,11 +217,13 @@ impl<'a> Jws<'a> {
         let [header, claims, signature] = parts[..] else {
             return Err(malformed("a ticket has three parts, separated by dots"));
         };
+
         let signed = &text[..header.len() + 1 + claims.len()];
         let (keyid, algorithm) = header_of(&decode("header", header)?)
             .map_err(|error| malformed(format!("the ticket's header: {error}")))?;
         let ticket = claims_of(&decode("claims", claims)?)
             .map_err(|error| malformed(format!("the ticket's claims: {error}")))?;
+
         Ok(Jws {
             keyid,
             algorithm,
@@ -229,19 +242,21 @@ fn decode(part: &str, text: &str) -> Result<Vec<u8>, Problem> {
     })
 }
 
-/// `kid` and `alg`.
+/// Parses the JOSE header, and returns its `kid` and `alg`.
 fn header_of(json: &[u8]) -> Result<(String, Algorithm), FieldError> {
     let mut fields = Fields::parse(json)?;
     let kind = fields.required_text("typ")?;
     let keyid = fields.required_text("kid")?;
     let algorithm = fields.required_text("alg")?;
     fields.finish()?;
+
     if kind != TYPE {
         return Err(FieldError::new("typ", format!("expected {TYPE:?}")));
     }
     if keyid.is_empty() || keyid.len() > 64 {
         return Err(FieldError::new("kid", "expected 1 to 64 characters"));
     }
+
     match algorithm.as_str() {
         // RFC 9864 names the curve, whereas RFC 8037 names the family.
         "EdDSA" | "Ed25519" => Ok((keyid, Algorithm::Ed25519)),
@@ -261,12 +276,15 @@ fn claims_of(json: &[u8]) -> Result<Ticket, FieldError> {
     let id = fields.required_text("jti")?;
     let mut confirmation = fields.required_object("cnf")?;
     fields.finish()?;
+
     let jkt = confirmation.required("jkt")?;
     confirmation.finish()?;
+
     if issuer.is_empty() || issuer.chars().count() > MAX_ISSUER {
         let reason = format!("expected 1 to {MAX_ISSUER} characters");
         return Err(FieldError::new("iss", reason));
     }
+
     let grant = match (operation, last) {
         (TicketOperation::ClientShare, None) => Grant::ClientShare,
         (TicketOperation::TimePermit, Some(last)) => Grant::TimePermit { last },
@@ -278,6 +296,7 @@ fn claims_of(json: &[u8]) -> Result<Ticket, FieldError> {
     let id = id
         .parse()
         .map_err(|reason| FieldError::new("jti", reason))?;
+
     Ok(Ticket {
         audience,
         confirmation: Confirmation { jkt },

@@ -28,7 +28,7 @@ pub(crate) fn address_of_app(id: &str) -> String {
 }
 
 impl Frame<'_> {
-    /// A link and no button, because a form may lead to this site only.
+    /// This page has a link and no button, because a form may lead to this site only.
     pub(crate) fn asking_for_pin(&self) -> Reply {
         let content = html! {
             p {
@@ -51,6 +51,7 @@ impl Frame<'_> {
             button { "Add to the group" }
         };
         let name = in_query(&user.name);
+
         html! {
             div.actions {
                 a href={ "/describe?name=" (name) } { "Change name or address" }
@@ -63,7 +64,7 @@ impl Frame<'_> {
         }
     }
 
-    /// Stands wherever somebody is about to change a user's groups.
+    /// The warning that is shown wherever somebody is about to change a user's groups.
     pub(super) fn import_undoes_groups(&self) -> Markup {
         html! {
             @if let Some(time) = self.groups_imported_at {
@@ -90,6 +91,7 @@ impl Frame<'_> {
             (alert(mistake))
             button.main { "Save" }
         };
+
         let content = html! {
             p {
                 "The user keeps their devices and their " code { "sub" } ". Applications take the mail address as verified. "
@@ -108,6 +110,7 @@ impl Frame<'_> {
             @if let Some(seen) = owner.version() { (hidden("seen", seen)) }
             button.main { "Remove for good" }
         };
+
         let content = html! {
             p {
                 (link(name)) " is signed out everywhere, and their devices are forgotten. To applications, whoever gets this name next is "
@@ -118,7 +121,7 @@ impl Frame<'_> {
         self.page(200, &format!("Remove {name}?"), content)
     }
 
-    /// Only if the verifier has a warning.
+    /// The page after adding a user to a group. It is shown only if the verifier has a warning.
     pub(crate) fn joined(&self, Changed { user, warnings }: &Changed, group: &str) -> Reply {
         let content = html! {
             p { (link(&user.name)) " is now a member of " (group_link(group)) "." }
@@ -156,6 +159,7 @@ impl Frame<'_> {
             };
             vec![who, self.leaving(user, group, "group")]
         };
+
         let (shown, more) = members.split_at(members.len().min(MEMBERS_AT_ONCE as usize));
         let join = html! {
             (hidden("group", group))
@@ -163,6 +167,7 @@ impl Frame<'_> {
             (suggesting("name", "User name", names))
             button.main { "Add to the group" }
         };
+
         let content = html! {
             h2 { "What it opens" }
             (opens)
@@ -204,6 +209,7 @@ impl Frame<'_> {
                 },
             ]
         };
+
         let titles = ["Application", "Client id", "Who may enter"];
         let content = html! {
             div.actions { a href="/app/add" { "Add an application" } }
@@ -223,6 +229,7 @@ impl Frame<'_> {
             true => "public client, without a secret",
             false => "confidential client, with a secret",
         };
+
         let content = html! {
             (facts([("Client id", html! { (app.id) }), ("Kind", html! { (kind) })]))
             (warning_list(&shown.warnings))
@@ -254,6 +261,7 @@ impl Frame<'_> {
             ("Client id", Some(id)),
             ("Client secret", secret),
         ];
+
         let content = html! {
             p {
                 "Enter these in the application."

@@ -30,7 +30,7 @@ pub(crate) struct Existing {
 }
 
 impl<'a> AppForm<'a> {
-    /// As somebody has sent it.
+    /// The form as somebody has submitted it.
     pub(crate) fn typed(form: &'a Form, seen: Option<String>) -> Self {
         Self {
             id: form.get("id").unwrap_or_default(),
@@ -57,6 +57,7 @@ impl<'a> AppForm<'a> {
                 Value::Array(items) => !items.is_empty() || matches!(field.kind, Kind::Limit),
                 _ => true,
             };
+
             // Every application needs its groups considered, and most new ones are for people to sign in to.
             let is_usual =
                 field.key == "groups" || (field.key == "redirect" && self.seen.is_none());
@@ -89,6 +90,7 @@ impl Frame<'_> {
     ) -> Markup {
         let labelled = mistake.map(terms::with_labels);
         let mistake = labelled.as_deref();
+
         let fields = html! {
             (alert(mistake))
             @if let Some(seen) = &form.seen {
@@ -127,12 +129,14 @@ fn field(
     let items = value.as_array().map_or(&[][..], Vec::as_slice);
     let lines = Vec::from_iter(items.iter().filter_map(Value::as_str));
     let hint = html! { @if !hint.is_empty() { small { (hint) } } };
+
     // A browser suggests values only in a field of one line, so a box has them below it.
     let (title, known) = match *key {
         "groups" => ("Groups that exist", &existing.groups[..]),
         "may_call" => ("APIs that exist", &existing.resources[..]),
         _ => ("", &[][..]),
     };
+
     html! {
         @match kind {
             Kind::Text => label {

@@ -45,6 +45,7 @@ pub(super) fn powers(shown: &Application) -> Markup {
         device_grant,
         may_sign,
     } = &shown.app;
+
     let switches = [
         (
             *may_sign,
@@ -77,6 +78,7 @@ pub(super) fn powers(shown: &Application) -> Markup {
             "It may hear of a logout in plain HTTP, on a private network.",
         ),
     ];
+
     let addresses = [
         ("People return to it after signing in at", &redirect[..]),
         ("People return to it after signing out at", logout_redirect),
@@ -93,6 +95,7 @@ pub(super) fn powers(shown: &Application) -> Markup {
         ),
         ("As an API, it has the scopes", api_scopes),
     ];
+
     html! {
         ul.powers {
             @if *may_enrol {
@@ -151,6 +154,7 @@ pub(crate) fn of_a_group(
                 .cloned(),
         )
     };
+
     let all = html! {
         @if admin_group.is_some_and(|admins| is_it(&admins.to_owned())) { li { "Its members administer in this console." } }
         @if is_it(&desk.group) { li { "Its members are the help desk." } }
@@ -167,6 +171,7 @@ pub(crate) fn of_a_group(
             @if app.service_groups.iter().any(is_it) { li { "The service " (app_link(app)) " is in this group." } }
         }
     };
+
     html! {
         @if !all.0.is_empty() { ul.powers { (all) } } @else { p { "No setting of the login names this group." } }
         p { "An application that reads a person's groups may give this group further rights of its own." }

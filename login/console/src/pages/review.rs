@@ -1,7 +1,7 @@
-//! The page that says what a waiting order would do. Only its button carries the order out.
+//! The page that says what a pending action would do. Only its button carries the action out.
 //!
 //! Whoever types a PIN sees an ordinary sign-in page, and somebody else may have sent the form before. So a PIN never
-//! stands for consent to an order.
+//! stands for consent to an action.
 
 use base::words::counted;
 use login::Secret;
@@ -48,6 +48,7 @@ impl Frame<'_> {
             @if let Some(version) = &review.version { (hidden("seen", version)) }
             button.main { "Carry it out" }
         };
+
         let content = html! {
             p { strong { (visible(&review.sentence)) } }
             (review.details)
@@ -88,6 +89,7 @@ pub(crate) fn of_change(owner: &Owner, change: &Change) -> Review {
         Change::EndAllSessions => format!("End all sessions of {name}."),
         Change::Revoke { device, .. } => format!("Revoke the device {device} of {name}."),
     };
+
     Review::new(sentence, who(owner))
 }
 
@@ -126,6 +128,7 @@ pub(crate) fn of_user(
         }
         UserOrder::Remove => (format!("Remove the user {name} for good."), who(owner)),
     };
+
     Review {
         version: owner.version().map(str::to_owned),
         ..Review::new(sentence, details)
@@ -224,6 +227,7 @@ fn settings(old: &App, terms: &Terms) -> Markup {
             in_words(field, new),
         ))
     }));
+
     html! {
         (changes)
         @if terms.get("groups").is_some_and(is_nothing) { p { "Without a group, everybody may enter." } }

@@ -95,6 +95,7 @@ fn row(Owner { user, devices, .. }: &Owner) -> Vec<Markup> {
     let count = |state: State| devices.iter().filter(|one| one.state == state).count();
     let locked = count(State::Locked);
     let shown = Newcomer::of(user);
+
     vec![
         link(&user.name),
         html! { (visible(&shown.full_name)) },

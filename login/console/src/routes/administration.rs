@@ -94,11 +94,13 @@ impl Visit<'_> {
                 return Err(Declined::NeedsReview);
             }
         }
+
         let sent = Order::User {
             name: name.clone(),
             order: order.clone(),
             seen: seen.clone(),
         };
+
         Ok(match (&order, self.administer::<Changed>(sent).await) {
             (UserOrder::Describe(typed), Err(Declined::Other(error)))
                 if error.exit() == Exit::Refused =>
@@ -136,11 +138,13 @@ impl Visit<'_> {
             AppOrder::Remove => |_, _, _| see_other("/apps"),
             _ => |visit, id, credentials| visit.frame.credentials(id, credentials),
         };
+
         let order = Order::App {
             id: id.to_owned(),
             order,
             seen,
         };
+
         match (self.administer(order).await, typed) {
             (Err(Declined::Other(error)), Some(typed)) if error.exit() == Exit::Refused => Ok(self
                 .frame
@@ -160,7 +164,7 @@ impl Visit<'_> {
             .map(|()| see_other("/"))
     }
 
-    /// For a field's suggestions, without which a page is still of use.
+    /// Group names to suggest in a field. Errors are ignored, since the page works without suggestions.
     pub(super) async fn group_names(&self) -> Vec<String> {
         let sizes: BTreeMap<String, u32> = self.administer(Order::Groups).await.unwrap_or_default();
         sizes.into_keys().collect()
@@ -171,6 +175,7 @@ impl Visit<'_> {
         groups.extend(apps.iter().flat_map(|app| app.service_groups.clone()));
         groups.sort();
         groups.dedup();
+
         let resources = apps.into_iter().filter_map(|app| app.resource).collect();
         Ok(Existing { groups, resources })
     }

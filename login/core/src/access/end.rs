@@ -34,7 +34,9 @@ impl Login<'_> {
         self.store.end_sessions(Sessions::On(user, identity))?;
         self.store
             .end_codes(Codes::MadeBy(user, &Maker::Device(identity)))?;
-        // Its thief may have been at the console. A device that was merely replaced has no thief.
+
+        // An attacker who has the device may have used the console. That does not apply to a device that was merely
+        // replaced.
         match device.standing() {
             State::Removed => Ok(()),
             State::Revoked => self.end_work_at_the_console(&[user]),
@@ -70,18 +72,22 @@ impl Login<'_> {
         if old.email != new.email {
             self.store.end_codes(Codes::Of(&[new.id]))?;
         }
+
         if old.groups == new.groups {
             return Ok(());
         }
+
         for app in &self.settings.apps {
             if app.admits(old) && !app.admits(new) {
                 self.store.end_access(new.id, &app.id)?;
             }
         }
+
         self.end_invitations_by(&[new.id], |code| {
             !self.is_still_a_member(new, &code.made_by, code.made_with.as_deref())
         })?;
         self.follow_tenures(old, new)?;
+
         // The user may be out of the help desk's reach now.
         for code in self.store.single_uses_of(new.id)? {
             if matches!(code.made_by, Maker::Member { .. }) && !self.holds(&code, new)? {
@@ -98,6 +104,7 @@ impl Login<'_> {
         if desk.is_some_and(|desk| desk.shield_of(old).is_none()) {
             return Ok(());
         }
+
         let console = desk.and_then(|desk| self.settings.app(&desk.application));
         let (mut kept, is_admitted) = (
             self.store.tenures(new.id)?,
@@ -105,6 +112,7 @@ impl Login<'_> {
         );
         let count = kept.len();
         kept.retain(|group, _| is_admitted && new.is_in(group));
+
         match kept.len() == count {
             true => Ok(()),
             false => self.store.save_tenures(new.id, &kept),
@@ -118,6 +126,7 @@ impl Login<'_> {
             let has_lost = |flow: Flow| {
                 flow.is_on_at(old, self) && !new.is_some_and(|new| flow.is_on_at(new, self))
             };
+
             let keeps_its_invitations =
                 new.is_some_and(|new| new.may_enrol && new.secret_sha256 == old.secret_sha256);
             if old.may_enrol && !keeps_its_invitations {
@@ -125,10 +134,12 @@ impl Login<'_> {
                 self.store
                     .exclusively(|| self.store.end_codes(Codes::AllBy(&maker)))?;
             }
+
             if has_lost(Flow::Password) {
                 self.store
                     .exclusively(|| self.store.end_codes(Codes::AllPasswordsFor(&old.id)))?;
             }
+
             if has_lost(Flow::Terminal) {
                 self.in_turns(Access::Exclusive, self.store.visitors()?, |user| {
                     self.store.end_terminals(user, &old.id)
@@ -140,6 +151,7 @@ impl Login<'_> {
                 })?;
             }
         }
+
         self.follow_groups_of(before)
     }
 
@@ -158,10 +170,12 @@ impl Login<'_> {
                 }
             })?;
         }
+
         Ok(())
     }
 
-    /// For a start: the earlier groups are unknown, so it assumes that each application admitted everybody.
+    /// Enforces the applications' groups at startup. The earlier groups are unknown, so it assumes that each
+    /// application admitted everybody.
     pub fn follow_groups(&self) -> Result<()> {
         let open_to_all = |app: &App| App {
             groups: Vec::new(),
@@ -182,6 +196,7 @@ impl Login<'_> {
         if narrowed.is_empty() {
             return Ok(());
         }
+
         self.in_turns(Access::Exclusive, self.store.visitors()?, |id| {
             let user = self.store.user(id)?;
             let mut closed = narrowed.iter().filter(|old| {
@@ -204,6 +219,7 @@ impl Login<'_> {
         if !self.store.is_any_spent(&records, self.now)? {
             return Ok(());
         }
+
         // Their users are not locked, so an enrolment may take its next step meanwhile, with a new row.
         loop {
             let mut over = self.store.single_uses_by_members(Some(members))?;

@@ -95,7 +95,7 @@ pub(crate) enum Inviter<'a> {
     Member(&'a Member<'a>),
 }
 
-/// A user whom this maker may invite.
+/// A user whom this inviter may invite.
 pub(crate) struct Invitable<'tx, 's> {
     login: &'tx Login<'s>,
     user: User,
@@ -119,6 +119,7 @@ impl Flow {
             Self::Stock => (takes_stock(), Refusal::UnknownApplication),
             Self::StockSign => (takes_stock() && app.may_sign, Refusal::UnknownApplication),
         };
+
         is_on.then_some(()).ok_or(refusal.into())
     }
 
@@ -201,6 +202,7 @@ impl<'s> Locked<'_, 's> {
     ) -> Result<Member<'tx>> {
         let app = self.login.settings.app(&desk.application);
         let admitted = self.admit(device, app.ok_or(Refusal::SignedOut)?, Flow::Code)?;
+
         let mut groups = desk.admin_group.iter().chain([&desk.group]);
         let group = groups.find(|group| admitted.user().is_in(group));
         Ok(Member {
@@ -230,12 +232,14 @@ impl<'s> Locked<'_, 's> {
                 (maker, Some(member.group.clone()))
             }
         };
+
         if user.is_disabled() {
             return Err(Error::Mistake(format!("{} is disabled", user.name)));
         }
         if !login.may_make(&maker, made_with.as_deref(), &user)? {
             return Err(Refusal::UnknownCode.into());
         }
+
         Ok(Invitable {
             login,
             user,
@@ -244,7 +248,7 @@ impl<'s> Locked<'_, 's> {
         })
     }
 
-    /// The owner of a code that still holds. Its next step has the same maker.
+    /// The owner of a code that is still valid. The code's next step keeps the same inviter.
     pub(crate) fn owner_of(&self, code: &SingleUse) -> Result<Invitable<'_, 's>> {
         let user = self.login.store.user(self.user)?;
         match code.user == user.id && self.login.holds(code, &user)? {
@@ -267,6 +271,7 @@ impl<'tx, 's> Recognised<'tx, 's> {
         login
             .key_of(flow.master(login)?, device.master)
             .ok_or(Refusal::Removed)?;
+
         // The tokens of MIRACL's client have the user's name as `sub`, and that must never be a service's.
         let poses = flow == Flow::Stock && login.is_a_services_sub(&user.name);
         if poses || !self.is_welcome_at(app) {
@@ -278,6 +283,7 @@ impl<'tx, 's> Recognised<'tx, 's> {
             )?;
             return Err(Refusal::NotAllowed.into());
         }
+
         Ok(Admitted {
             who: self,
             app,
@@ -378,7 +384,7 @@ impl Member<'_> {
         }
     }
 
-    /// Before a change that shuts `user` out.
+    /// Refuses if `user` is this member. Called before a change that shuts `user` out.
     pub(crate) fn expect_another(&self, user: &User) -> Result<()> {
         match user.id == self.user.id {
             true => Err(locks_out()),
@@ -403,6 +409,7 @@ impl Member<'_> {
         let Some(group) = shield.filter(|_| !self.administers()) else {
             return Ok(());
         };
+
         let why = match *group == self.desk.group {
             true => "belongs to the help desk".to_owned(),
             false => format!("is in the protected group {group}"),
@@ -435,8 +442,8 @@ impl<'tx, 's> Invitable<'tx, 's> {
         &self.maker
     }
 
-    /// For an invitation that goes to the user's mail address. A member who gave that address may read the mail, and so
-    /// becomes the invitation's maker.
+    /// Prepares an invitation that goes to the user's email address. A member who gave that address may read the email,
+    /// and so counts as the inviter.
     pub(crate) fn by_mail(self) -> Result<Self> {
         let Some(given) = self.login.store.given_address(&self.user)? else {
             return Ok(self);
@@ -453,6 +460,7 @@ impl<'tx, 's> Invitable<'tx, 's> {
             Maker::Mail => Channel::AskedMail,
             _ => Channel::Address,
         };
+
         Self {
             maker: given.maker(channel),
             made_with: Some(given.group),
@@ -504,10 +512,12 @@ impl<'s> Login<'s> {
         let Some(found) = find()? else {
             return Ok(None);
         };
+
         let (user, is_exclusive) = (user_of(&found), self.store.is_exclusive());
         if is_exclusive {
             return work(&Locked { login: self, user }, found).map(Some);
         }
+
         self.as_user(user, |locked| {
             find()?.map(|found| work(locked, found)).transpose()
         })
@@ -521,6 +531,7 @@ impl<'s> Login<'s> {
         by_mail: bool,
     ) -> Result<Vec<Invitable<'_, 's>>> {
         debug_assert!(self.store.is_exclusive());
+
         let (mut given, mut all) = (self.store.given_addresses(Some(users))?, Vec::new());
         let found = self.store.newcomers_among(users, self.now)?;
         for user in found.into_iter().filter(|user| !user.is_disabled()) {
@@ -537,6 +548,7 @@ impl<'s> Login<'s> {
                 _ => all.push(invitable),
             }
         }
+
         Ok(all)
     }
 
@@ -574,8 +586,8 @@ impl<'s> Login<'s> {
         }
     }
 
-    /// As [`Self::check_entry`], so that nobody types a PIN in vain. The caller has not shown yet that the device is
-    /// theirs, so the event has a small budget.
+    /// Runs [`Self::check_entry`] early, so that nobody types a PIN in vain. The caller has not shown yet that the
+    /// device is theirs, so the event has a small quota.
     pub(crate) fn check_before_the_pin(
         &self,
         device: DeviceId,
@@ -584,6 +596,7 @@ impl<'s> Login<'s> {
         flow: Flow,
     ) -> Result<()> {
         let checked = self.check_entry(device, user, app, flow).map(drop);
+
         let budget = [budgets::early_refusals(user)];
         if matches!(checked, Err(Error::Refused(Refusal::NotAllowed)))
             && self.can_afford(&budget)?
@@ -593,6 +606,7 @@ impl<'s> Login<'s> {
                 false => Ok(()),
             })?;
         }
+
         checked
     }
 
@@ -603,6 +617,7 @@ impl<'s> Login<'s> {
                 OAuth::InvalidTarget.because("this resource is not in the application's may_call")
             );
         }
+
         let mut apps = self.settings.apps.iter();
         apps.find(|api| api.resource.as_deref() == Some(resource))
             .ok_or(OAuth::InvalidTarget.because("no application has this resource"))
@@ -616,6 +631,7 @@ impl<'s> Login<'s> {
                 continue;
             };
             resources.push(resource.clone());
+
             let allowed = client.scopes_at(api, |_| true);
             let own = Vec::from_iter(
                 allowed
@@ -624,6 +640,7 @@ impl<'s> Login<'s> {
             );
             scopes.extend((!own.is_empty()).then(|| (resource.clone(), own)));
         }
+
         let has_chains = Flow::Refresh.is_on_at(client, self);
         Offer {
             resources,
@@ -643,12 +660,14 @@ impl<'s> Login<'s> {
                 OAuth::GrantTypeOff.because("this application does not have client_credentials")
             );
         }
+
         let resource = resource.or(client.default_resource.as_deref());
         let api = match (resource, &client.may_call[..]) {
             (Some(resource), _) => self.check_call(client, resource),
             (None, [only]) => self.check_call(client, only),
             (None, _) => Err(OAuth::InvalidTarget.because("resource is missing")),
         }?;
+
         Ok(Service {
             login: self,
             client,
@@ -669,7 +688,7 @@ impl<'s> Login<'s> {
         app.is_some_and(|app| app.client_credentials)
     }
 
-    /// A single-use code holds only while its maker could make it again.
+    /// A single-use code is valid only while whoever issued it could issue it again.
     pub(super) fn holds(&self, code: &SingleUse, user: &User) -> Result<bool> {
         Ok(code.expires > self.now
             && !user.is_disabled()
@@ -721,6 +740,7 @@ impl<'s> Login<'s> {
         if user.id != id || device.user != id || self.key_of(master, device.master).is_none() {
             return Err(Refusal::Removed.into());
         }
+
         Err(Error::Refused(match device.standing() {
             State::Locked => Refusal::Locked,
             State::Removed => Refusal::Removed,
@@ -750,7 +770,7 @@ impl<'s> Login<'s> {
         }
     }
 
-    /// Whether `maker` may make a code for `user`. `made_with` is the part of its right that can change.
+    /// Whether `invited_by` may issue a code for `user`. `made_with` is the part of its right that can change.
     fn may_make(&self, maker: &Maker, made_with: Option<&str>, user: &User) -> Result<bool> {
         Ok(match maker {
             Maker::Operator => true,
@@ -765,6 +785,7 @@ impl<'s> Login<'s> {
             Maker::Member { app, id, .. } => {
                 let group = made_with.unwrap_or_default();
                 let is_member = |member: User| self.is_still_a_member(&member, maker, made_with);
+
                 // A console that runs as the verifier's user may have named the group, so the settings can lack it.
                 let desk = self.settings.help_desk.as_ref();
                 let reaches = desk.map_or(!user.is_in(group), |desk| {
@@ -794,12 +815,15 @@ impl<'s> Login<'s> {
         let Some(group) = self.admin_group() else {
             return Ok(Vec::new());
         };
+
         let mut members = self.store.users_in(group, 0, u32::MAX)?;
         members.retain(|user| self.may_administer(user));
+
         let mut devices = self
             .store
             .devices_of(&Vec::from_iter(members.iter().map(|user| user.id)))?;
         devices.retain(|one| one.last_login.is_some() && one.standing() == State::Active);
+
         members.retain(|user| devices.iter().any(|one| one.user == user.id));
         Ok(members)
     }
@@ -817,7 +841,7 @@ impl<'s> Login<'s> {
         self.settings.help_desk.as_ref()?.admin_group.as_deref()
     }
 
-    /// Whether the user whom `maker` names would still get into the console, as a member of the group `made_with`.
+    /// Whether the user whom `invited_by` names would still get into the console, as a member of the group `made_with`.
     pub(super) fn is_still_a_member(
         &self,
         user: &User,

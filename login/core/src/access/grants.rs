@@ -1,4 +1,4 @@
-//! Finds what the mint has made, when somebody presents it.
+//! Looks up the codes and tokens that `mint` has issued, when somebody presents one.
 //!
 //! One row stands for a code and everything that came of it. Each type here is that row at one stage, and has been found
 //! by the secret of that stage. None says that its owner may still have it: only the gate does.
@@ -54,13 +54,13 @@ pub(crate) struct Chain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presented {
     Current,
-    /// The one before, so soon after its use that its answer may have been lost.
+    /// The previous token, so soon after its use that the response may have been lost.
     Again,
-    /// Somebody has copied it.
+    /// A token that was used already, so somebody has copied it.
     Spent,
 }
 
-/// A single-use code that holds, and its user.
+/// A single-use code that is still valid, and its user.
 pub(crate) struct Open {
     pub(crate) code: SingleUse,
     pub(crate) user: User,
@@ -134,6 +134,7 @@ impl Chain {
             stored.as_ref().is_some_and(|stored| same(stored, &hash))
         };
         let is_recent = |until| login.now < until - TOKEN_LIFE + RETRY_WITHIN;
+
         if is(&self.refresh_hash, &self.token) {
             Presented::Current
         } else if is(&self.token_hash, &self.next_access_token(login))
@@ -181,6 +182,7 @@ impl Login<'_> {
         let Some((hash, _)): Option<(String, Secret)> = named else {
             return Ok(None);
         };
+
         let grant = self.store.grant(&hash)?;
         Ok(grant
             .filter(|grant| self.now < grant.expires)
@@ -244,6 +246,7 @@ impl Login<'_> {
         let code = code
             .filter(|code| code.attempts < MOST_ATTEMPTS)
             .ok_or(Refusal::UnknownCode)?;
+
         let user = self.store.user(code.user)?;
         match self.holds(&code, &user)? {
             true => Ok(Open { code, user }),
@@ -251,7 +254,7 @@ impl Login<'_> {
         }
     }
 
-    /// Opens a code, locks its user, and opens it again for `work`.
+    /// Validates a code, locks its user, and validates the code again for `work`.
     pub(crate) fn with_code<T>(
         &self,
         open: impl Fn() -> Result<Open>,

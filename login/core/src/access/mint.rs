@@ -1,4 +1,4 @@
-//! Makes everything that lets somebody in, and only for an answer of the gate.
+//! Issues every session, code and token, and only for a value which proves that the checks in `gate` have passed.
 //!
 //! The store saves a grant, and the ID token keys sign, only for a [`Minted`] value. No other file can make one.
 
@@ -37,7 +37,7 @@ pub(crate) const VISIT_LIFE: Seconds = 90 * DAY;
 /// In bytes. Encoded and signed, such a token still fits into the 64 KiB of a form to `/introspect`, `/revoke` or `/logout`.
 const LONGEST_CLAIMS: usize = 46 << 10;
 
-/// Something that this file has made.
+/// A grant, session, code or set of claims that this file has issued.
 pub(crate) struct Minted<T>(T);
 
 /// Claims that still need their signature. Signing takes long, so it comes after the transaction.
@@ -47,7 +47,7 @@ pub(crate) struct Unsigned {
     claims: Minted<Value>,
 }
 
-/// The answer of `/token`, and its ID token.
+/// The response of `/token`, and its ID token.
 pub(crate) struct Issued {
     answer: Value,
     id_token: Unsigned,
@@ -100,10 +100,12 @@ impl Issued {
         if self.grant.authorization.has_openid() {
             self.id_token.expect_to_fit()?;
         }
+
         let Some(api) = api else {
             return Ok(self);
         };
         api.expect(&[Flow::Api])?;
+
         let (login, grant) = (api.who().login(), &self.grant);
         let client = login.settings.app(&grant.authorization.client);
         let (Some(client), Some(owner), true) =
@@ -111,6 +113,7 @@ impl Issued {
         else {
             return Err(mixed_up());
         };
+
         let own = grant.authorization.scopes_of_token();
         let resource = api.app().resource.as_deref().unwrap_or_default();
         let of_the_api = grant.authorization.scopes_at(resource).iter();
@@ -120,6 +123,7 @@ impl Issued {
         let claims = api
             .app()
             .claims_of_a_call(client, api.user(), grant, &asked);
+
         // The token's own scopes (RFC 8707, section 2.2), and the one that describes the refresh token.
         let scopes = claims["scope"].as_str().filter(|scopes| !scopes.is_empty());
         let scopes = scopes
@@ -127,6 +131,7 @@ impl Issued {
             .chain(asked.contains(&OFFLINE).then_some(OFFLINE));
         self.answer["scope"] = json!(Vec::from_iter(scopes).join(" "));
         self.answer["expires_in"] = json!(API_TOKEN_LIFE);
+
         let id = format!("{owner}.{}.{}", random::<16>(), grant.hash);
         self.api_token = Some(api_token(login, api.app(), id, claims)?);
         Ok(self)
@@ -149,12 +154,14 @@ impl Recognised<'_, '_> {
     pub(crate) fn session(&self, sid: Option<SessionId>) -> Result<(Secret, SessionId)> {
         let (login, user) = (self.login(), self.user().id);
         let (store, settings) = (&login.store, login.settings);
+
         if let Some(sid) = sid {
             store.drop_cookie(user, sid)?;
         }
         for oldest in store.surplus_sessions(user, budgets::SESSIONS, self.counts())? {
             store.end_sessions(Sessions::One(user, oldest))?;
         }
+
         let sid = sid.unwrap_or_else(SessionId::of_a_browser);
         let cookie = login.new_cookie(user, sid, self.device().identity);
         store.save_session(&Minted(Session {
@@ -192,6 +199,7 @@ impl Recognised<'_, '_> {
             expires: login.now + APPROVAL_LIFE,
             ..self.grant(login.hash_of_approval(sid), sid, authorization)
         };
+
         login
             .store
             .save_grant(&Minted(grant), budgets::OPEN_CODES, self.counts())?;
@@ -233,6 +241,7 @@ impl Recognised<'_, '_> {
                 made_with: None,
             },
         )?;
+
         Ok(code)
     }
 }
@@ -271,10 +280,12 @@ impl Admitted<'_, '_> {
         began: Seconds,
     ) -> Result<()> {
         self.expect(&[authorization.flow()])?;
+
         let login = self.who().login();
         authorization.client.clone_from(&self.app().id);
         self.bind_to_an_offer(&mut authorization);
         authorization.era = login.store.is_shared().then(|| login.era());
+
         let hash = login.settings.key.tag(Label::Code, &[&code.0]);
         let grant = Grant {
             began,
@@ -290,6 +301,7 @@ impl Admitted<'_, '_> {
         let (login, app) = (self.who().login(), self.app());
         let offer = authorization.offer.take();
         let mut offer = offer.unwrap_or_else(|| login.offer_to(app, authorization));
+
         for (resource, scopes) in &mut offer.scopes {
             let asked = Vec::from_iter(scopes.iter().map(String::as_str));
             let granted = |api| app.granted_at(api, &self.user().groups, &asked);
@@ -298,25 +310,30 @@ impl Admitted<'_, '_> {
                 .map(granted)
                 .unwrap_or_default();
         }
+
         (authorization.offer, authorization.api_scopes) = (Some(offer), Vec::new());
     }
 
-    /// The tokens that a code buys.
+    /// Exchanges an authorization code for tokens.
     pub(crate) fn tokens(&self, code: Code) -> Result<Issued> {
         self.expect(&[code.flow()])?;
         let (login, Code(mut grant)) = (self.who().login(), code);
+
         // A PIN that was typed for one code keeps nobody signed in, except at a terminal.
         let has_chain = matches!(grant.authorization.via, None | Some(Via::Terminal))
             && grant.authorization.covers_refreshes()
             && Flow::Refresh.is_on_at(self.app(), login);
+
         // A grant is kept for long, and a nonce or a signed text can have several KiB.
         let nonce = grant.authorization.nonce.take();
         let signed = grant
             .authorization
             .via
             .take_if(|via| matches!(via, Via::Signed(..)));
+
         let secrets = (Secret::long(), has_chain.then(Secret::long));
         let mut issued = self.issue(grant, secrets, login.now)?;
+
         let claims = &mut issued.id_token.claims.0;
         if let Some(Via::Signed(detail, signature)) = signed {
             issued.answer["authorization_details"] = json!([detail]);
@@ -326,6 +343,7 @@ impl Admitted<'_, '_> {
         if let Some(nonce) = nonce {
             claims["nonce"] = json!(nonce);
         }
+
         Ok(issued)
     }
 
@@ -333,14 +351,17 @@ impl Admitted<'_, '_> {
     /// scopes that are `wanted`, unless none is named. The chain keeps them all (RFC 6749, section 6).
     pub(crate) fn refreshed(&self, chain: Chain, wanted: &[&str]) -> Result<Option<Issued>> {
         self.expect(&[Flow::Refresh])?;
+
         let login = self.who().login();
         let next = Secret::derived(&login.settings.key, Label::NextRefreshToken, &chain.token.0);
         let secrets = (chain.next_access_token(login), Some(next));
         let (presented, mut grant) = (chain.presented(login), chain.grant);
+
         // A chain that a verifier of 0.4.0 has begun keeps what its application has now.
         if grant.authorization.offer.is_none() {
             self.bind_to_an_offer(&mut grant.authorization);
         }
+
         let issued_at = match (presented, grant.token_until) {
             (Presented::Current, _) => {
                 let granted = grant.authorization.scopes.iter();
@@ -353,6 +374,7 @@ impl Admitted<'_, '_> {
             (Presented::Again, Some(until)) => until - TOKEN_LIFE,
             _ => return Ok(None),
         };
+
         self.issue(grant, secrets, issued_at).map(Some)
     }
 
@@ -392,14 +414,17 @@ impl Admitted<'_, '_> {
         if owner != (self.user().id, self.device(), &app.id) {
             return Err(mixed_up());
         }
+
         let mut answer = json!({
             "token_type": "Bearer",
             "access_token": token,
             "expires_in": expires - login.now,
             "scope": grant.authorization.scopes_of_token().join(" "),
         });
+
         grant.token_hash = Some(login.hash_of_token(&token.0));
         grant.expires = expires;
+
         if let Some(secret) = refresh {
             let (key, end) = (
                 &login.settings.key,
@@ -410,12 +435,14 @@ impl Admitted<'_, '_> {
             );
             let next = Secret(key.pack(Label::Refresh, &(&grant.hash, secret), end));
             grant.refresh_hash = Some(login.hash_of_token(&next.0));
+
             let unless_used = end.min(issued_at + login.settings.refresh_idle);
             (grant.token_until, grant.expires) = (Some(expires), unless_used.max(expires));
             let scopes = &grant.authorization.scopes;
             grant.offline = scopes.iter().any(|scope| scope == OFFLINE).then_some(true);
             answer["refresh_token"] = json!(next);
         }
+
         let grant = Minted(grant);
         login
             .store
@@ -434,6 +461,7 @@ impl Admitted<'_, '_> {
         claims["acr"] = json!(ACR);
         claims["amr"] = grant.methods();
         claims["dtas"] = json!(login.settings.master.dtas);
+
         Ok(Issued {
             answer,
             id_token: self.unsigned(Kind::Identity, claims),
@@ -452,7 +480,7 @@ impl Admitted<'_, '_> {
         }
     }
 
-    /// An answer for one flow buys nothing of another.
+    /// Admission for one flow grants nothing of another.
     fn expect(&self, flows: &[Flow]) -> Result<()> {
         flows
             .contains(&self.flow())
@@ -466,10 +494,12 @@ impl Service<'_, '_> {
     pub(crate) fn token(self, asked: &[&str]) -> Result<Value> {
         let (login, client, api) = self.into_parts();
         let claims = api.claims_of_a_service(client, asked);
+
         let mut answer = json!({ "token_type": "Bearer", "expires_in": API_TOKEN_LIFE });
         if let Some(scope) = claims.get("scope") {
             answer["scope"] = scope.clone();
         }
+
         let id = format!("{}.{}", login.name_of_secret(client), random::<16>());
         answer["access_token"] = json!(api_token(login, api, id, claims)?.sign(login.settings)?);
         Ok(answer)
@@ -489,7 +519,7 @@ impl<'tx, 's> Invitable<'tx, 's> {
         })
     }
 
-    /// Takes an enrolment one step on: `code` replaces the code of `old`. Its maker and its beginning stay.
+    /// Takes an enrolment one step on: `code` replaces the code of `old`. The inviter and the creation time stay.
     pub(crate) fn advance(
         self,
         old: &SingleUse,
@@ -544,6 +574,7 @@ impl Login<'_> {
         };
         let codes = Vec::from_iter(wanted.into_iter().map(mint));
         codes.iter().try_for_each(|code| note_inviter(self, code))?;
+
         let users = Vec::from_iter(codes.iter().map(|code| code.user));
         if !users.is_empty() {
             self.store.end_codes(Codes::Enrolments(&users))?;
@@ -551,7 +582,7 @@ impl Login<'_> {
         self.store.save_single_uses(&codes)
     }
 
-    /// A logout token lets nobody in, so it needs no answer of the gate.
+    /// A logout token lets nobody in, so it needs no admission by the gate.
     pub(crate) fn logout_token(&self, algorithm: Algorithm, claims: Value) -> Result<Secret> {
         let unsigned = Unsigned {
             algorithm,
@@ -569,6 +600,7 @@ fn api_token(login: &Login<'_>, api: &App, id: String, mut claims: Value) -> Res
     claims["iat"] = json!(login.now);
     claims["exp"] = json!(login.now + API_TOKEN_LIFE);
     claims["jti"] = json!(id);
+
     let token = Unsigned {
         algorithm: api.algorithm,
         kind: Kind::Access,
@@ -587,7 +619,8 @@ fn note_inviter(login: &Login<'_>, code: &SingleUse) -> Result<()> {
     login.store.spend(&record, login.now, None)
 }
 
-/// A maker has one enrolment and one password open for a user. A new one replaces the old, at whatever step.
+/// Each issuer of codes has one enrolment and one password open for a user. A new one replaces the old, at whatever
+/// step.
 fn keep(login: &Login<'_>, code: SingleUse) -> Result<SingleUse> {
     login.store.end_codes(match code.purpose {
         Use::Password => Codes::Passwords(code.user, &code.made_by),

@@ -1,7 +1,7 @@
 //! Back-Channel Logout: tells applications that a session has ended.
 //!
-//! The transaction that ends a session makes its visits due, and a visit goes only when its application has answered. So
-//! a logout may arrive twice, but a restart loses none.
+//! The transaction that ends a session marks its application sessions as due for logout. Each is deleted only when its
+//! application has answered. So a logout may arrive twice, but a restart loses none.
 
 use serde_json::json;
 
@@ -24,7 +24,8 @@ pub struct Logout {
 }
 
 impl Login<'_> {
-    /// The next for this application. It comes again after a pause, unless [`Self::told`] hears of a success.
+    /// The next logout to send to this application. It is returned again after a delay, unless [`Self::told`] records a
+    /// success.
     pub fn next_logout(&self, app: &App) -> Result<Option<Logout>> {
         while let Some(visit) = self.store.due_visit(&app.id, self.now)? {
             if visit.tries >= MOST_TRIES {
@@ -42,6 +43,7 @@ impl Login<'_> {
                 return Ok(Some(Logout { token, visit }));
             }
         }
+
         Ok(None)
     }
 
@@ -53,7 +55,7 @@ impl Login<'_> {
         }
     }
 
-    /// How many wait to be sent.
+    /// How many logouts wait to be sent.
     pub(crate) fn count_logouts(&self) -> Result<u32> {
         let listening = self
             .settings

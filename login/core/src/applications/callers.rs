@@ -1,4 +1,4 @@
-//! Which application is calling.
+//! Client authentication: identifies the application that is calling.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use zeroize::Zeroizing;
@@ -17,6 +17,7 @@ pub fn caller<'s>(
     form: &Form,
 ) -> Result<&'s App> {
     form.refuse_doubles()?;
+
     let basic = authorization
         .map(|field| basic(field).ok_or(UNKNOWN_CALLER))
         .transpose()?;
@@ -30,6 +31,7 @@ pub fn caller<'s>(
             OAuth::InvalidRequest.because("the header and the form contain different credentials")
         );
     }
+
     let given = basic.as_ref().unwrap_or(form);
     let app = given.get("client_id").and_then(|id| settings.app(id));
     app.filter(|app| {

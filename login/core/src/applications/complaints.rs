@@ -20,7 +20,8 @@ impl Login<'_> {
         self.complain(What::WrongHost, None, &format!("Host: {host}"))
     }
 
-    /// A call of an application's server was refused. The event tells of the secret only its length and place.
+    /// Records that a call of an application's server was refused. Of the secret, the event has only its length and
+    /// where it was sent.
     pub fn complain_of_call(
         &self,
         authorization: Option<&str>,
@@ -30,6 +31,7 @@ impl Login<'_> {
         let Error::OAuth(code, description) = error else {
             return Ok(());
         };
+
         // A terminal that waits for a person, even in vain, is no failed integration.
         if matches!(
             code,
@@ -37,12 +39,14 @@ impl Login<'_> {
         ) {
             return Ok(());
         }
+
         let (given, place) = presented(authorization, form);
         let id = given.get("client_id");
         let app = id.and_then(|id| self.settings.app(id));
         if *code != OAuth::InvalidClient {
             return self.complain_of(What::CallRefused, app, form, *code, description);
         }
+
         let detail = match (given.get("client_secret"), app) {
             (_, None) if id.is_some() => return self.complain_of_id(id),
             (None, _) => "no secret".to_owned(),
@@ -59,6 +63,7 @@ impl Login<'_> {
                 )
             }
         };
+
         self.complain(What::WrongSecret, app, &detail)
     }
 
@@ -90,7 +95,7 @@ impl Login<'_> {
         self.complain(What::UnknownApplication, None, &detail)
     }
 
-    /// Beyond its budget it only reads, so a flood costs no commit.
+    /// Records the event if its quota allows. Beyond the quota this only reads, so a flood costs no commit.
     pub(crate) fn complain(&self, what: What, app: Option<&App>, detail: &str) -> Result<()> {
         let client = app.map(|app| app.id.as_str());
         // The query of an address may have a token.
@@ -98,11 +103,13 @@ impl Login<'_> {
             .split_once('?')
             .map_or_else(|| detail.to_owned(), |(before, _)| format!("{before}?..."));
         let detail = String::from_iter(visible(&detail).chars().take(LONGEST_DETAIL));
+
         let kind = format!("{} {}", what.name(), client.unwrap_or_default());
         let budgets = budgets::complaints(&kind, &detail, &self.network());
         if !self.can_afford(&budgets)? {
             return Ok(());
         }
+
         self.atomically(|| {
             self.store.lock("the budgets of complaints")?;
             match self.afford(&budgets)? {

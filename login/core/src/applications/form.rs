@@ -26,7 +26,7 @@ impl Form {
         Some(&self.0.get(name)?.as_ref()?.0)
     }
 
-    /// A parameter that has to be there. `missing` says that it is not.
+    /// A required parameter. `missing` is the error's description if it is absent.
     pub(crate) fn required(&self, name: &str, missing: &'static str) -> Result<&str> {
         self.get(name).ok_or(OAuth::InvalidRequest.because(missing))
     }

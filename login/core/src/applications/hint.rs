@@ -22,7 +22,7 @@ pub(crate) enum Hinted {
     Absent,
     /// One of our ID tokens, however old.
     Genuine(Hint),
-    /// It looks like one of ours, and names a key that we do not have. Nothing vouches for its claims.
+    /// A token that looks like one of ours, but names a key that we do not have. Its claims are unverified.
     OfARetiredKey(Hint),
     Invalid,
 }
@@ -36,6 +36,7 @@ impl Hinted {
                 false => Self::Absent,
             };
         };
+
         let (keys, is_ours) = (&settings.id_tokens, |hint: &Hint| {
             hint.iss == settings.issuer.as_str()
         });

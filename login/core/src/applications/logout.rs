@@ -42,6 +42,7 @@ impl Login<'_> {
         let is_about_own = hint.as_ref().is_some_and(|hint| Some(hint.sid) == own);
         let asks = own.is_some() && (unknown.is_some() || !is_about_own);
         let has_a_person = is_seen || browser.session.is_some();
+
         match &hint {
             Some(_) if asks && is_about_own => {}
             Some(_) if is_about_own => self.sign_out(browser)?,
@@ -81,6 +82,7 @@ impl Login<'_> {
         if !asks {
             return Ok(next);
         }
+
         let packed = self
             .settings
             .key

@@ -1,4 +1,4 @@
-//! What applications say and hear by OpenID Connect, apart from the flows that grant them something.
+//! The OpenID Connect messages to and from applications, apart from the flows that grant them something.
 
 mod backchannel;
 mod callers;
@@ -57,6 +57,7 @@ pub fn discovery(settings: &Settings) -> Value {
         "request_parameter_supported": false,
         "request_uri_parameter_supported": false,
     });
+
     if settings.apps.iter().any(|app| app.device_grant) {
         document["device_authorization_endpoint"] = json!(format!("{issuer}/device_authorization"));
         if let Some(grants) = document["grant_types_supported"].as_array_mut() {
@@ -66,5 +67,6 @@ pub fn discovery(settings: &Settings) -> Value {
     if settings.apps.iter().any(|app| app.may_sign) {
         document["authorization_details_types_supported"] = json!(["sign"]);
     }
+
     document
 }

@@ -51,6 +51,7 @@ impl Response {
                 .extend_pairs(self.pairs())
                 .finish(),
         );
+
         let joint = match self.mode {
             _ if self.fields.is_empty() => "",
             Mode::Fragment => "#",

@@ -23,7 +23,7 @@ pub struct Provenance {
     pub address: Option<AddressSource>,
     /// A sentence for each working device, and for the address, that a member of the help desk may control.
     pub through_help_desk: Vec<String>,
-    /// Changes with the user and with those sentences. An order names it to say what its giver has seen.
+    /// A hash of the user and those sentences. A request includes it to say which state its sender has seen.
     pub version: String,
 }
 
@@ -41,6 +41,7 @@ impl Login<'_> {
             self.store.given_address(user)?,
             self.devices_through_help_desk(user.id)?,
         );
+
         let mut address = None;
         if let Some(given) = given {
             through_help_desk.extend(self.address_through_help_desk(&given)?);
@@ -49,6 +50,7 @@ impl Login<'_> {
                 given_by: given.member_name,
             });
         }
+
         let shown = json!([user, through_help_desk]).to_string();
         Ok(Provenance {
             address,
@@ -75,10 +77,12 @@ impl Login<'_> {
         let Some(address) = user.email.clone() else {
             return Ok(());
         };
+
         let (own, group) = (member.user(), member.group().to_owned());
         let mut tenures = self.store.tenures(own.id)?;
         let tenure = *tenures.entry(group.clone()).or_insert_with(random);
         self.store.save_tenures(own.id, &tenures)?;
+
         self.store.save_given_address(&GivenAddress {
             user: user.id,
             address,
@@ -96,6 +100,7 @@ impl Login<'_> {
         let Some(given) = self.store.given_address(old)? else {
             return Ok(());
         };
+
         if old.email == new.email {
             let confirmed = format!("email \"{}\" confirmed", given.address);
             self.note_with(What::UserChanged, old.id, &confirmed)?;
@@ -123,8 +128,10 @@ impl Login<'_> {
                 roots.push(device);
             }
         }
+
         let root = |identity| roots.iter().find(|root| root.identity == identity);
         let above = ancestors(&devices, |_| true, |one| root(one.identity).is_some());
+
         let sentence = |device: &Device| {
             let (subject, first) = match root(device.identity) {
                 Some(own) => ("", own),
@@ -136,12 +143,14 @@ impl Login<'_> {
             let Maker::Member { name, channel, .. } = &first.added_by else {
                 return None;
             };
+
             let how = match channel {
                 Channel::Console => format!("was invited by {name}"),
                 Channel::Address | Channel::AskedMail => {
                     format!("came by a mail address that {name} gave")
                 }
             };
+
             let (label, id, time) = (
                 &device.label,
                 device.identity.to_string(),
@@ -151,6 +160,7 @@ impl Login<'_> {
                 "the device \"{label}\" ({id:.12}, set up {time}) {subject}{how}"
             ))
         };
+
         let works = |one: &&Device| one.state == State::Active && one.last_login.is_some();
         Ok(devices.iter().filter(works).filter_map(sentence).collect())
     }

@@ -50,7 +50,7 @@ impl Login<'_> {
         Ok(self.views(self.store.devices_of(&[user])?))
     }
 
-    /// The next few users by name, each with the same devices. Empty after the last.
+    /// The next few users by name, each with their enrolled devices. Empty after the last.
     pub fn owners(&self, after: Option<&User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
         self.with_devices(
             self.store
@@ -58,7 +58,7 @@ impl Login<'_> {
         )
     }
 
-    /// By name: `most` of the users who pass the filter, and have this text in a name or their address.
+    /// Up to `limit` users who pass the filter and have this text in a name or their address, sorted by name.
     pub fn search(
         &self,
         text: &str,
@@ -76,6 +76,7 @@ impl Login<'_> {
         for device in self.store.devices_of(&ids)? {
             owned.entry(device.user).or_default().push(device);
         }
+
         let with_devices = |user: User| {
             let devices = self.views(owned.remove(&user.id).unwrap_or_default());
             (user, devices)
@@ -88,10 +89,12 @@ impl Login<'_> {
         for master in self.settings.masters() {
             owed += self.owed(master)?.len();
         }
+
         let (devices_to_move, users_to_move) = match self.previous() {
             Some(previous) => self.store.count_under(previous.master.id)?,
             None => self.store.count_under_others(self.current_masters())?,
         };
+
         Ok(Counts {
             devices_to_move,
             users_to_move,
@@ -147,6 +150,7 @@ impl Login<'_> {
             withheld: device.withheld,
             listed_by: device.listed_by,
         };
+
         all.into_iter()
             .filter(|device| device.last_login.is_some())
             .map(view)
@@ -166,11 +170,13 @@ pub(crate) fn ancestors(
         let sponsor = device.added_by.device().filter(|_| follow(device));
         let inherited = sponsor.and_then(|sponsor| handed_on.get(&sponsor).copied());
         found.extend(inherited.map(|ancestor| (device.identity, ancestor)));
+
         let own = is_wanted(device).then_some(device.identity);
         handed_on.extend(
             own.or(inherited)
                 .map(|ancestor| (device.identity, ancestor)),
         );
     }
+
     found
 }

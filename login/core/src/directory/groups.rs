@@ -1,4 +1,4 @@
-//! Groups of users. A group is only a name that some users have, so a slip in that name makes another group.
+//! Groups of users. A group is only a name that some users have, so a typo in that name creates another group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use crate::records::{Person, User};
 use crate::settings::NamedGroup;
 use crate::{Error, Login, Result};
 
-/// Of the groups in one warning.
+/// How many groups one warning suggests.
 const MOST_SUGGESTED: usize = 3;
 
 impl Login<'_> {
@@ -23,7 +23,7 @@ impl Login<'_> {
         Ok(sizes)
     }
 
-    /// By name: `most` members, after the first `skip`.
+    /// Up to `limit` members after the first `skip`, sorted by name.
     pub fn members(&self, group: &str, skip: u32, most: u32) -> Result<Vec<User>> {
         self.store.users_in(group, skip, most)
     }
@@ -39,6 +39,7 @@ impl Login<'_> {
         self.as_user(user, |_| {
             let before = self.store.user(user)?;
             let user = person.applied_to(before.clone());
+
             let mut groups = user.groups.clone();
             for group in leave.iter().filter(|group| !user.is_in(group)) {
                 // Whoever mistypes this believes that they have taken a right away.
@@ -50,12 +51,14 @@ impl Login<'_> {
                     )));
                 }
             }
+
             groups.retain(|group| !is_among(leave, group));
             for group in join {
                 if !is_among(&groups, group) {
                     groups.push(group.clone());
                 }
             }
+
             let person = Person {
                 groups: Some(groups),
                 ..person.clone()
@@ -76,6 +79,7 @@ impl Login<'_> {
         if empty.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut known = Vec::from_iter(self.groups()?.into_keys());
         known.extend(
             self.settings
@@ -84,6 +88,7 @@ impl Login<'_> {
         );
         known.sort();
         known.dedup();
+
         let doubt = |group: &String| nobody_has(group, did_you_mean(group, &known));
         Ok(empty.into_iter().map(doubt).collect())
     }
@@ -96,11 +101,13 @@ impl Login<'_> {
             Some(id) => format!("application {id:?}, `{key}`"),
             None => format!("`help_desk.{key}`"),
         };
+
         let (mut doubts, is_about_one) = (BTreeSet::new(), app.is_some());
         let mut named = Vec::from_iter(self.settings.named_groups());
         let declared = named.iter().filter(|named| named.declares);
         let declared = Vec::from_iter(declared.map(|named| named.group.clone()));
         named.retain(|named| is_meant(named.app));
+
         let of_users = match named.is_empty() {
             true => Vec::new(),
             false => Vec::from_iter(self.groups()?.into_keys()),
@@ -110,6 +117,7 @@ impl Login<'_> {
                 .binary_search(&composed(named.group).into_owned())
                 .is_err()
         });
+
         // The case of a protected group does not count.
         named.retain(|named| {
             named.key != "protected_groups"
@@ -117,6 +125,7 @@ impl Login<'_> {
                     .iter()
                     .any(|own| folded(own) == folded(named.group))
         });
+
         for NamedGroup {
             app, key, group, ..
         } in named
@@ -132,19 +141,21 @@ impl Login<'_> {
                 ));
             }
         }
+
         let apps = &self.settings.apps;
         for app in apps.iter().filter(|app| is_meant(Some(&app.id))) {
             for (key, doubt) in app.doubts_about_apis(apps) {
                 doubts.insert(format!("{}: {doubt}", place(Some(&app.id), key)));
             }
         }
+
         Ok(Vec::from_iter(doubts))
     }
 }
 
 fn nobody_has(group: &str, advice: Option<String>) -> String {
     let advice = String::from_iter(advice.map(|advice| format!("; {advice}")));
-    // A slip may be anywhere in a distinguished name, so the warning has all of it.
+    // A typo may be anywhere in a distinguished name, so the warning has all of it.
     let group = String::from_iter(visible(group).chars().take(LONGEST_TEXT));
     format!("no user has the group {group:?} so far{advice}")
 }
@@ -158,6 +169,7 @@ fn did_you_mean(typed: &str, known: &[String]) -> Option<String> {
         let may_be_a_slip = own.chars().count() >= 5 && digits(&own) == digits(&other);
         own == other || (may_be_a_slip && strsim::osa_distance(&own, &other) == 1)
     };
+
     let near = known.iter().filter(|other| *other != typed).filter(is_near);
     let near = Vec::from_iter(near.take(MOST_SUGGESTED).map(|one| format!("{one:?}")));
     (!near.is_empty()).then(|| format!("did you mean {}?", near.join(" or ")))

@@ -26,7 +26,7 @@ const GROUPS_IMPORTED: &str = "groups-imported";
 const LONGEST_FAILURE: usize = 300;
 /// Steps of one kind in a batch share their statements, and so do as many invitations.
 const STEPS_IN_A_BATCH: usize = 25;
-/// After so many batches, the lease is prolonged.
+/// The lease is renewed after this many batches.
 const BETWEEN_PROLONGINGS: usize = 200;
 
 /// How an operator's invitations reach people.
@@ -53,6 +53,7 @@ impl Login<'_> {
         let kept = |text: &str| String::from_iter(visible(text).chars().take(LONGEST_FAILURE));
         self.atomically(|| {
             self.store.lock(LAST_IMPORT)?;
+
             let due = match next_within {
                 Some(time) => (time > 0).then(|| self.now.saturating_add(time)),
                 None => self.last_import()?.and_then(|last| last.due),
@@ -61,6 +62,7 @@ impl Login<'_> {
                 self.store
                     .put_site_value(GROUPS_IMPORTED, &None::<Seconds>)?;
             }
+
             let last = LastImport {
                 at: self.now,
                 failure: failure.map(kept),
@@ -99,9 +101,9 @@ impl Login<'_> {
         })
     }
 
-    /// Adds or updates the list's people, disables the users that it neither has nor spares, and invites those who have
-    /// never had a device and have no invitation. It leaves out whom an import has mailed before, and whose invitation an
-    /// operator has withdrawn.
+    /// Adds or updates the list's people, disables the users that it neither lists nor spares, and invites those who
+    /// have never had a device and have no invitation. A user is not invited if an import has emailed them before, or
+    /// if an operator has withdrawn their invitation.
     pub fn import(
         &self,
         lease: &Lease,
@@ -110,13 +112,15 @@ impl Login<'_> {
     ) -> Result<(Changes, Vec<Invitation>)> {
         check_life(life)?;
         self.finish_killed_import(lease)?;
+
         let (changes, steps) = self.plan(list, false)?;
         let handout = [Step::HandOut(Handout {
             made_at: self.now,
             expires: self.now + life,
             by_mail: by_mail && self.settings.sends_mail,
         })];
-        // They are applied from the highest number down.
+
+        // Batches are applied from the highest number down.
         let batches = (1..).zip(steps.chunks(STEPS_IN_A_BATCH).rev());
         self.under(
             lease,
@@ -127,6 +131,7 @@ impl Login<'_> {
                 self.store.save_batch(&Batch { number, steps })
             },
         )?;
+
         self.apply_batches(lease)?;
 
         let has_groups = list.people.iter().any(|person| person.groups.is_some());
@@ -146,28 +151,30 @@ impl Login<'_> {
         Ok((changes, invitations))
     }
 
-    /// The import's mails to these users have failed, so a later import may mail them.
+    /// Records that the import's emails to these users have failed, so that a later import may email them.
     pub fn not_reached(&self, lease: &Lease, users: &[UserId]) -> Result<()> {
         self.under(lease, Access::Shared, users, |user| {
             self.store.forget_invited(*user)
         })
     }
 
-    /// The invitations of the import are about to reach the operator.
+    /// Records that the import's invitations are about to reach the operator.
     pub fn handed_out(&self, lease: &Lease) -> Result<()> {
         self.under(lease, Access::Shared, [0], |number| {
             self.store.drop_batch(number)
         })
     }
 
-    /// Finishes what killed commands have left: an import, and letters that they were about to send.
+    /// Finishes what killed commands have left: an import, and emails that they were about to send.
     pub fn tidy_up(&self, verifier: &str, is_start: bool) -> Result<()> {
         if self.store.last_batch()?.is_none() && self.held_letters(is_start)?.is_empty() {
             return Ok(());
         }
+
         let Some(lease) = self.lease(IMPORTING, verifier)? else {
             return Ok(());
         };
+
         self.finish_killed_import(&lease)?;
         self.reopen_outbox(is_start)?;
         self.release(&lease)
@@ -177,17 +184,19 @@ impl Login<'_> {
         let Some(last) = self.store.last_batch()? else {
             return Ok(());
         };
+
         if let Some(binding) = self.store.batch(0)? {
             self.apply_batches(lease)?;
             self.apply(&binding.steps)?;
             return self.handed_out(lease);
         }
+
         self.under(lease, Access::Shared, (1..=last.number).rev(), |number| {
             self.store.drop_batch(number)
         })
     }
 
-    /// All but batch 0.
+    /// Applies and deletes every batch but batch 0.
     fn apply_batches(&self, lease: &Lease) -> Result<()> {
         let last = self.store.last_batch()?.map_or(0, |batch| batch.number);
         self.under(lease, Access::Exclusive, (1..=last).rev(), |number| {
@@ -215,6 +224,7 @@ impl Login<'_> {
                     Step::HandOut(handout) => self.store.withdraw_invitations(handout)?,
                 }
             }
+
             self.add_all(&added)?;
             self.unlist(&gone)?;
         }

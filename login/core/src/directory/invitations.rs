@@ -21,7 +21,8 @@ pub struct Invitation {
     pub url: Secret,
     pub expires: Seconds,
     pub maker: Maker,
-    /// Its place in the outbox. The caller sends it and says so with [`Login::mailed`]; after a crash, the outbox does.
+    /// The invitation's email in the outbox. The caller sends it and reports that with [`Login::mailed`]; after a
+    /// crash, the outbox sends it.
     pub letter: Option<LetterId>,
 }
 
@@ -54,7 +55,7 @@ impl Login<'_> {
         self.invite_as(&Inviter::Operator, user, life, by_mail)
     }
 
-    /// As [`Self::invite`], by an operator or a member of the help desk.
+    /// Like [`Self::invite`], for an operator or a member of the help desk.
     pub(crate) fn invite_as(
         &self,
         inviter: &Inviter<'_>,
@@ -92,10 +93,12 @@ impl Login<'_> {
             letters.extend(letter);
             wanted.push((invitable, code));
         }
+
         self.mint_invitations(wanted, life)?;
         self.store.save_letters(&letters)?;
         let mailed = Vec::from_iter(letters.iter().map(|letter| letter.user));
         self.store.note_mailed(&mailed)?;
+
         let ids = Vec::from_iter(invitations.iter().map(|one| one.user.id));
         self.note_all(What::Invited, &ids, Some(&Maker::Operator.for_people()))?;
         Ok(invitations)
@@ -117,7 +120,7 @@ impl Login<'_> {
         Ok(true)
     }
 
-    /// A letter that the caller sends itself.
+    /// An outbox email that the caller sends itself.
     fn held_letter(&self, user: &User, by_mail: bool) -> Option<Letter> {
         let letter = self.letter(user, None).filter(|_| by_mail)?;
         Some(Letter {
@@ -145,6 +148,7 @@ impl Login<'_> {
                 "redirectURI is not registered for this application".to_owned(),
             ));
         }
+
         let life = order
             .expires
             .map_or(HOUR, |time| time.saturating_sub(self.now));
@@ -152,13 +156,14 @@ impl Login<'_> {
             label: order.label.map(shortened),
             redirect: order.redirect.map(str::to_owned),
         };
+
         self.atomically(|| {
             let user = self.verified(&order.who)?;
             self.invite_by(&Inviter::App(app), user.id, life, None, extras)
         })
     }
 
-    /// The text message for an invitation. One that a site has ordered counts against the user's budget.
+    /// The text message for an invitation. One that a site has requested counts against the user's quota.
     pub fn text_message(&self, invitation: &Invitation, by_a_site: bool) -> Result<Secret> {
         let (user, settings) = (&invitation.user, self.settings);
         if by_a_site
@@ -168,6 +173,7 @@ impl Login<'_> {
                 "this user has had 10 text messages in a day".to_owned(),
             ));
         }
+
         let values = [
             ("site", settings.site()),
             ("url", invitation.url.0.as_str()),
@@ -185,6 +191,7 @@ impl Login<'_> {
         let Some(user) = self.meant_by(typed)? else {
             return Ok(false);
         };
+
         self.atomically(|| {
             self.store.lock("the budgets of mail")?;
             self.as_user(user.id, |locked| {
@@ -199,10 +206,12 @@ impl Login<'_> {
                 let Some(mut letter) = letter else {
                     return Ok(false);
                 };
+
                 let per_hour = self.settings.mails_per_hour;
                 if !self.afford(&budgets::asked_mails(user.id, &self.network(), per_hour))? {
                     return Ok(false);
                 }
+
                 letter.language = language.filter(|language| self.settings.words.has(language));
                 self.invite_by(
                     &Inviter::Mail,
@@ -239,6 +248,7 @@ impl Login<'_> {
         if device.public_key.len() != 65 {
             return Err(Refusal::Malformed.into());
         }
+
         self.with_code(
             || match unless_refused(self.open_code(code, Use::Enrol))? {
                 Some(open) => Ok(open),
@@ -268,10 +278,11 @@ impl Login<'_> {
         label: &str,
     ) -> Result<()> {
         let identity = name.id();
-        // A second share for a known identity would reveal the PIN to a thief of its token.
+        // A second share for a known identity would reveal the PIN to an attacker who has its token.
         if name.user() != code.user || self.store.device(identity)?.is_some() {
             return Err(Refusal::Malformed.into());
         }
+
         let others = self.store.devices_of(&[code.user])?;
         let is_in_use =
             |device: &&Device| device.standing() == State::Active && device.last_login.is_some();
@@ -282,6 +293,7 @@ impl Login<'_> {
         if !code.made_by.is_staff() && !self.afford(&[budgets::enrolments(code.user)])? {
             return Err(Refusal::TooManyEnrolments.into());
         }
+
         if let Some(abandoned) = code.device {
             self.store.forget_device(abandoned)?;
         }
@@ -317,15 +329,18 @@ impl Login<'_> {
         self.store.end_codes(Codes::One(&code))?;
         self.store
             .spend(&budgets::use_of(&code.hash), self.now, None)?;
+
         if let Some(before) = device.predecessor() {
             self.complete_move(before, device)?;
             return Ok(None);
         }
+
         self.store.tell_other_devices(device)?;
         if let Some(letter) = self.letter(user, Some(device.identity)) {
             self.store.save_letter(&letter)?;
         }
         self.note(What::Enrolled, user.id, Some(device.identity), None)?;
+
         let mut known = self.settings.apps.iter().flat_map(|app| app.addresses());
         Ok(code
             .redirect
@@ -333,7 +348,7 @@ impl Login<'_> {
             .map(Secret))
     }
 
-    /// An open code, if it belongs to the user that a program names.
+    /// A valid code, if it belongs to the user that a program names.
     pub(crate) fn open_code_of(&self, name: &str, code: &Secret, purpose: Use) -> Result<Open> {
         let open = self.open_code(code, purpose)?;
         match self.meant_by(name)? {
@@ -351,6 +366,7 @@ impl Login<'_> {
                 form_urlencoded::byte_serialize(user.name.as_bytes()).collect::<String>()
             )
         });
+
         Secret(format!(
             "{}#{}code={}",
             self.page(),
@@ -368,6 +384,7 @@ impl Login<'_> {
                 return self.store.find_user(id)?.ok_or_else(unknown);
             }
         };
+
         match self.lock_name(name)? {
             Some(user) if user.name.eq_ignore_ascii_case(name) => Ok(user),
             // The site may have verified somebody else, whose name only looks the same to us.
@@ -404,18 +421,21 @@ impl Login<'_> {
                 None => locked.invitable(inviter)?,
             };
             check_life(life)?;
+
             let code = self.code_for(letter.as_ref());
             let user = invitable.user().clone();
             let made = invitable.invitation(&code, life, extras)?;
             if let Some(letter) = &letter {
                 self.store.save_letter(letter)?;
             }
+
             let maker = made.made_by.for_people();
             match made.made_by {
                 // A user can make a site ask again and again.
                 Maker::App(_) => self.note_routine(What::Invited, user.id, None, Some(&maker))?,
                 _ => self.note(What::Invited, user.id, None, Some(&maker))?,
             }
+
             Ok(Invitation {
                 url: self.address_of(&code, &user),
                 user,

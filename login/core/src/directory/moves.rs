@@ -1,4 +1,4 @@
-//! A new master key without enrolling again.
+//! Moves a device to a new master key, without a new invitation.
 //!
 //! A device under the previous key logs in and gets a code, with which it enrols its own successor. The successor's first
 //! login removes it. The two are one device to their owner: they have one PIN and one count of wrong ones, and whatever
@@ -19,6 +19,7 @@ impl<'a> Login<'a> {
         let previous = self
             .previous()
             .filter(|previous| previous.master.id == device.master);
+
         Ok(Moving {
             moves: previous.is_some(),
             new_pin: previous.is_some_and(|previous| previous.new_pin),
@@ -26,7 +27,7 @@ impl<'a> Login<'a> {
         })
     }
 
-    /// `None` after its last day.
+    /// The previous master key, or `None` after its last day.
     pub fn previous(&self) -> Option<&'a Previous> {
         self.settings
             .previous
@@ -40,7 +41,7 @@ impl<'a> Login<'a> {
         [own.id, self.settings.stock.as_ref().unwrap_or(own).id]
     }
 
-    /// At the successor's first login.
+    /// Replaces the device `before` at its successor's first login.
     pub(super) fn complete_move(&self, before: DeviceId, successor: &Device) -> Result<()> {
         let [old, new] = [before, successor.identity].map(budgets::tries);
         self.store.hand_on(&old, &new)?;
@@ -58,7 +59,7 @@ impl<'a> Login<'a> {
         Ok(before.is_some_and(|before| before.master == device.master))
     }
 
-    /// What this device was before each of its moves.
+    /// The identities that this device had before each of its moves.
     pub(crate) fn earlier_selves(&self, device: &Device) -> Result<Vec<DeviceId>> {
         let (mut earlier, mut next) = (Vec::new(), device.predecessor());
         while let Some(identity) = next {
@@ -81,12 +82,13 @@ impl<'a> Login<'a> {
     }
 }
 
-/// Of all of one user's devices, oldest first, those whose earlier self is revoked.
+/// Of all of one user's devices, oldest first, those that have a revoked predecessor.
 pub(super) fn moved_from_revoked(all: &[Device]) -> Vec<DeviceId> {
     let is_revoked = |identity| {
         all.iter()
             .any(|one| one.identity == identity && one.standing() == State::Revoked)
     };
+
     let mut barred = Vec::new();
     for device in all {
         if device

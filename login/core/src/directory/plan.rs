@@ -1,4 +1,4 @@
-//! What an import has to change: who in its list is which user.
+//! Plans an import: matches the people in its list to users, and works out what has to change.
 //!
 //! A person is the user with their stable id, or else the one with their name. Where that could hand an account to
 //! somebody else, the list is refused, or with `--keep-going` that person is skipped.
@@ -33,7 +33,7 @@ pub struct Changes {
     pub added: Vec<String>,
     pub changed: Vec<String>,
     pub disabled: Vec<String>,
-    /// An earlier import had disabled them.
+    /// The users who are enabled again, after an earlier import had disabled them.
     pub enabled: Vec<String>,
     /// Listed, but disabled by an operator, whom an import does not overrule.
     pub still_disabled: Vec<String>,
@@ -56,18 +56,21 @@ impl Login<'_> {
         {
             users.extend(page);
         }
+
         let keys = Keys::of(&users);
         let (people, mut warnings) = spellings::unified(list.people, &users, self.settings);
         let list = List {
             people: &people,
             ..list
         };
+
         let (placed, danger) = self.place_with_an_administrator(list, &users, &keys)?;
         let Placed {
             known,
             held,
             skipped,
         } = placed;
+
         let recognised = known
             .iter()
             .filter_map(|(_, user)| user.map(|user| user.id));
@@ -92,10 +95,12 @@ impl Login<'_> {
             warnings,
             ..Changes::default()
         };
+
         for user in gone {
             steps.push(Step::Disable(user.id));
             changes.disabled.push(user.name.clone());
         }
+
         // The help desk must not enable a leaver whom it had disabled before they left.
         let mut left = self.store.all_disabled_by_help_desk()?;
         left.retain(|user| !listed.contains(user));
@@ -127,12 +132,14 @@ impl Login<'_> {
 
         let is_untouched = |user: &&User| !listed.contains(&user.id) || held.contains(&user.id);
         let mut addresses = Addresses::of(users.iter().filter(is_untouched));
+
         let given_addresses = self.store.given_addresses(None)?;
         let uninvited: HashSet<_> = if explains || !given_addresses.is_empty() {
             self.store.newcomers(self.now)?.into_iter().collect()
         } else {
             HashSet::new()
         };
+
         for (listed, old) in known {
             // A list may be a copy of what the login has. So it does not confirm an address from the console, and only
             // another address replaces that one.
@@ -145,10 +152,12 @@ impl Login<'_> {
             if given.is_some() {
                 person.to_mut().email = None;
             }
+
             let mut new = person.applied_to(
                 old.cloned()
                     .map_or_else(|| self.newcomer(&person.name), Ok)?,
             );
+
             let mut what = Vec::new();
             match old {
                 None => {
@@ -165,6 +174,7 @@ impl Login<'_> {
                             .warnings
                             .push(format!("{} is now called {}", old.name, new.name));
                     }
+
                     what = old.changes_to(&new);
                     changes
                         .warnings
@@ -178,6 +188,7 @@ impl Login<'_> {
                             },
                         ));
                     }
+
                     if old.is_unlisted() {
                         steps.push(Step::Enable(old.id));
                         changes.enabled.push(new.name.clone());
@@ -186,6 +197,7 @@ impl Login<'_> {
                     } else if new != *old {
                         changes.changed.push(new.name.clone());
                     }
+
                     if uninvited.contains(&old.id) {
                         match given {
                             Some(given) if !self.address_invites(given, &new)? => {
@@ -196,6 +208,7 @@ impl Login<'_> {
                     }
                 }
             }
+
             changes.warnings.extend(addresses.take(&new));
             if explains && !what.is_empty() {
                 changes
@@ -203,6 +216,7 @@ impl Login<'_> {
                     .push(format!("{}: {}", new.name, what.join(", ")));
             }
         }
+
         Ok((changes, steps))
     }
 
@@ -217,16 +231,19 @@ impl Login<'_> {
         let Some(group) = desk.and_then(|desk| desk.promotion(old, &new.groups)) else {
             return Ok(Vec::new());
         };
+
         let mut doubts = self.devices_through_help_desk(old.id)?;
         if let Some(given) = address {
             doubts.extend(self.address_through_help_desk(given)?);
         }
+
         let warning = |doubt| format!("{} joins the group {group}, and {doubt}", new.name);
         Ok(doubts.into_iter().map(warning).collect())
     }
 
-    /// A list that would leave the console without an administrator is refused, or by force only warned of. With
-    /// `--keep-going`, the administrators whom it still has stay as they are instead. Leavers stay only if it has none.
+    /// A list that would leave the console without an administrator is refused, or with `--force` only warned of. With
+    /// `--keep-going`, the administrators who are still listed stay as they are instead. If none is listed, all of them
+    /// stay.
     fn place_with_an_administrator<'a>(
         &self,
         list: List<'a>,
@@ -234,6 +251,7 @@ impl Login<'_> {
         keys: &Keys<'_>,
     ) -> Result<(Placed<'a>, Option<String>)> {
         let placed = place(list, &[], users, keys).map_err(Error::Mistake)?;
+
         let administrators = self.administrators()?;
         let ids: HashSet<_> = administrators.iter().map(|user| user.id).collect();
         let listed = placed.known.iter().filter_map(|&(person, user)| {
@@ -242,9 +260,11 @@ impl Login<'_> {
         let stays = |(person, user): (&Person, &User)| {
             self.may_administer(&person.applied_to(user.clone()))
         };
+
         if ids.is_empty() || !ids.is_disjoint(&placed.held) || listed.clone().any(stays) {
             return Ok((placed, None));
         }
+
         let mut kept = Vec::from_iter(listed.map(|(_, user)| user));
         if kept.is_empty() {
             kept.extend(&administrators);
@@ -253,6 +273,7 @@ impl Login<'_> {
             "this list would shut every administrator out of the console, such as {}",
             kept[0].name
         );
+
         if list.force {
             return Ok((placed, Some(danger)));
         }
@@ -260,6 +281,7 @@ impl Login<'_> {
         if list.spared.is_none() {
             return Err(Error::Mistake(mistake));
         }
+
         let kept = Vec::from_iter(kept.iter().map(|user| Person::named(&user.name)));
         let mut placed = place(list, &kept, users, keys).map_err(Error::Mistake)?;
         placed.skipped.insert(0, mistake);
@@ -313,6 +335,7 @@ fn place<'a>(
             }
         }
     }
+
     if skipped.len() > known.len().max(1) {
         return Err(format!(
             "most people in the list cannot be told from others, so it may be misread. The first: {}",
@@ -341,10 +364,12 @@ fn place<'a>(
                 holders.entry(mark).or_default().push(user);
             }
         }
+
         for (at, (person, _)) in known.iter().enumerate() {
             places.extend(Mark::of(person, keys).map(|mark| (mark, at)));
         }
     }
+
     let mut marks = Vec::new();
     for person in spared {
         let own = Vec::from_iter(Mark::of(person, keys));
@@ -355,6 +380,7 @@ fn place<'a>(
         }
         marks.extend(own);
     }
+
     // A user who stays keeps their name and id. Whoever would take either is skipped too, and their user stays in turn.
     let (mut held, mut left_out) = (HashSet::new(), HashSet::new());
     while let Some(mark) = marks.pop() {
@@ -369,11 +395,13 @@ fn place<'a>(
             skipped.push(format!("{} {why}", person.name));
             staying.extend(user);
         }
+
         for user in staying.into_iter().filter(|user| held.insert(user.id)) {
             marks.push(Mark::Name(user.folded.clone()));
             marks.extend(user.stable_id.clone().map(Mark::Id));
         }
     }
+
     let known = known
         .into_iter()
         .enumerate()
@@ -424,6 +452,7 @@ fn recognise<'u>(
             ));
         }
     }
+
     let (mut by_id, mut by_name) = (HashMap::new(), HashMap::new());
     for user in users {
         match user.stable_id.as_deref().filter(|id| ids.contains(*id)) {
@@ -432,6 +461,7 @@ fn recognise<'u>(
         }
     }
     let subs: HashSet<_> = users.iter().map(|user| user.id).collect();
+
     let find = |person: &Person| {
         let id = id_of(person);
         let key = keys.key(&person.name);
@@ -441,6 +471,7 @@ fn recognise<'u>(
                 person.name
             ));
         }
+
         match id
             .as_deref()
             .and_then(|id| by_id.get(id))
@@ -455,6 +486,7 @@ fn recognise<'u>(
             }
             _ => {}
         }
+
         // A list without a column of names has named people by their addresses.
         let address = person
             .email
@@ -464,6 +496,7 @@ fn recognise<'u>(
             let user = by_name.remove(keys.key(address?).as_str())?;
             (user.has_address(address?) && !user.is_disabled()).then_some(user)
         });
+
         match found.filter(|user| id.is_none() || user.stable_id.is_none()) {
             Some(user) if user.folded != key && !force => Err(format!(
                 "the list's {} has the address by which the user {} is named. If such users have only got new names, pass \
@@ -479,17 +512,19 @@ fn recognise<'u>(
             found => Ok(found),
         }
     };
+
     Ok(people.iter().map(find).collect())
 }
 
 /// Whether the name may have passed to somebody else. People change their address or their name, but rarely both their
-/// address and their given name, and not while they are away.
+/// address and their given name, and not while they are disabled.
 fn may_be_another(user: &User, person: &Person) -> bool {
     let new = person.applied_to(user.clone());
     let has_moved = new
         .email
         .as_ref()
         .is_some_and(|address| !user.has_address(address));
+
     let first_name = |user: &User| {
         user.given_name
             .clone()
@@ -501,6 +536,7 @@ fn may_be_another(user: &User, person: &Person) -> bool {
         .is_some_and(|(old, new)| old != new);
     // The list may have had an id for the leaver too, on a line that was left out as disabled.
     let has_other_id = user.is_unlisted() && user.stable_id != person.stable_id;
+
     match user.is_disabled() {
         true => has_moved || is_called_otherwise || has_other_id,
         false => has_moved && is_called_otherwise,
@@ -516,7 +552,7 @@ impl Addresses {
         Self(users.filter_map(entry).collect())
     }
 
-    /// A warning, if another has this user's.
+    /// Records this user's address, and returns a warning if another user has it.
     fn take(&mut self, user: &User) -> Option<String> {
         let other = self
             .0

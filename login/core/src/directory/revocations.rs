@@ -1,6 +1,6 @@
 //! How a device ends: here, for good; or at a D-TA, for as long as that D-TA lists it.
 //!
-//! Only what was revoked here goes to the D-TAs. So one D-TA's word, which may be false, never becomes the others'.
+//! Only what was revoked here goes to the D-TAs. So one D-TA's list, which may be false, never spreads to the others.
 
 use std::collections::HashSet;
 
@@ -20,18 +20,19 @@ use crate::{DAY, Error, Login, Result, Seconds, budgets};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     Replaced,
-    /// The user says so. Beyond the user's budget it is revoked here all the same, but the D-TAs are not told.
+    /// The user has reported the loss. Beyond the user's quota the device is still revoked here, but the D-TAs are not
+    /// told.
     ReportedLost,
-    /// The operator says so.
+    /// The operator has reported the loss.
     Lost,
 }
 
-/// What a D-TA says about revocations.
+/// Whether a D-TA's list of revocations is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
-    /// These, and maybe more.
+    /// The D-TA may have more revocations.
     Part,
-    /// These, and no others, when it was asked at this time.
+    /// The D-TA had no other revocations when it was asked at this time.
     Whole(Seconds),
 }
 
@@ -55,6 +56,7 @@ impl Login<'_> {
                     ))),
                 }
             };
+
             let chosen: Vec<_> = if wanted.is_empty() {
                 self.end_codes_of(&[user.id])?;
                 if all.is_empty() {
@@ -64,14 +66,16 @@ impl Login<'_> {
             } else {
                 wanted.iter().map(find).collect::<Result<_>>()?
             };
+
             chosen
                 .into_iter()
                 .try_for_each(|device| self.end(device.identity, ending))
         })
     }
 
-    /// Cleans up after a break-in at the portal. Revokes each device that the portal may have seen in that period, and
-    /// those that it has added since. Ends every session and invitation from before the end, and moves the page.
+    /// Cleans up after a compromise of the portal. Revokes each device that the portal may have seen in that period,
+    /// and the devices that those have added since. Ends every session and invitation from before the end, and moves
+    /// the page.
     pub fn clean(
         &self,
         from: Seconds,
@@ -83,6 +87,7 @@ impl Login<'_> {
             self.store.end_sessions(Sessions::BegunUntil(to))?;
             self.store.end_codes(Codes::MadeUntil(to))?;
             self.store.draw_epoch()?;
+
             let mut ended = Vec::new();
             for user in self.store.users_active_since(from)? {
                 let exposed = self.exposed(user, from, to)?;
@@ -97,6 +102,7 @@ impl Login<'_> {
             }
             Ok(ended)
         });
+
         // The operator's next invitation must lead to the new page.
         self.store.outlast_heads();
         ended
@@ -117,6 +123,7 @@ impl Login<'_> {
                 && device.state != State::Revoked
                 && device.listed_by.iter().all(|one| one != dta)
         };
+
         self.change_devices(named, is_news, |mut device| {
             device.listed_by.push(dta.to_owned());
             self.end_device(&device)?;
@@ -128,9 +135,11 @@ impl Login<'_> {
                 .try_for_each(|successor| self.end_device(successor))?;
             self.note(What::Blocked, device.user, Some(device.identity), Some(dta))
         })?;
+
         let Listing::Whole(asked_at) = listing else {
             return Ok(());
         };
+
         let named: HashSet<_> = named.iter().collect();
         // A D-TA that has left `customer.toml` names nobody.
         let still_lists = |one: &String, device: DeviceId| {
@@ -142,6 +151,7 @@ impl Login<'_> {
                 .iter()
                 .any(|one| !still_lists(one, device.identity))
         };
+
         let listed = self.store.listed_devices(master.id)?;
         let freed = listed
             .into_iter()
@@ -156,6 +166,7 @@ impl Login<'_> {
             {
                 return Ok(());
             }
+
             device
                 .listed_by
                 .retain(|one| still_lists(one, device.identity));
@@ -167,6 +178,7 @@ impl Login<'_> {
                 Some(dta),
             )
         })?;
+
         self.stop_awaiting(|list| list == master.list_of(dta))
     }
 
@@ -278,6 +290,7 @@ impl Login<'_> {
         {
             return Ok(());
         }
+
         self.atomically(|| {
             self.store.lock("the awaited lists")?;
             let mut awaited = self.store.awaited_lists()?;
@@ -304,6 +317,7 @@ impl Login<'_> {
                     ),
                     (Ending::Lost, _) => (State::Revoked, true),
                 };
+
                 // No D-TA that we still call knows a device under a key that is gone.
                 let has_dtas = self
                     .settings
@@ -314,12 +328,14 @@ impl Login<'_> {
                 device.withheld = state == State::Revoked && !is_passed_on;
                 device.listed_by.retain(|_| state != State::Revoked);
                 self.end_device(&device)?;
+
                 let what = match state {
                     State::Revoked if device.withheld => What::RevokedHere,
                     State::Revoked => What::Revoked,
                     _ => What::Removed,
                 };
                 self.note(what, device.user, Some(identity), None)?;
+
                 if state != State::Revoked {
                     return Ok(());
                 }
@@ -345,6 +361,7 @@ impl Login<'_> {
         let has_gap = self
             .store
             .has_event(user, What::EventsDropped, from - from % DAY, to)?;
+
         let was_seen = |device: &Device| {
             let was_used =
                 |last| last >= from && (last <= to || (has_gap && device.enrolled_at <= to));
@@ -352,6 +369,7 @@ impl Login<'_> {
                 || device.last_login.is_some_and(was_used)
                 || tried.contains(&device.identity)
         };
+
         let heirs = ancestors(&all, |device| device.enrolled_at >= from, was_seen);
         let exposed = all.iter().filter(|device| {
             (device.state != State::Revoked || device.withheld)
@@ -361,7 +379,8 @@ impl Login<'_> {
     }
 }
 
-/// Whether revoking it still changes something. A list can free a device again, so one that is only blocked counts.
+/// Whether revoking the device still changes something. A list can free a device again, so one that is only blocked
+/// counts.
 fn may_end(device: &DeviceView) -> bool {
     device.state.is_kept() || device.withheld || !device.listed_by.is_empty()
 }

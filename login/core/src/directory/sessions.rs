@@ -81,6 +81,7 @@ impl Login<'_> {
                 self.store
                     .end_sessions(Sessions::InBrowser(user, named.device, Seconds::MAX))?;
             }
+
             self.note_routine(What::SessionEnded, user, Some(named.device), client)
         })
     }
@@ -105,6 +106,7 @@ impl Login<'_> {
                 self.store.end_grant(&grant.hash)?;
             }
         }
+
         Ok(())
     }
 
@@ -132,8 +134,9 @@ impl Login<'_> {
                 last_used: visit.expires - VISIT_LIFE,
             });
         }
+
         let mut grants = self.store.grants_of(user)?;
-        // Whoever has approved a stranger's terminal looks for it at once, perhaps before it has fetched its tokens.
+        // Whoever has approved an attacker's terminal looks for it at once, perhaps before it has fetched its tokens.
         let is_signed_in = |grant: &Grant| {
             grant.token_hash.is_some() || grant.authorization.flow() == Flow::Terminal
         };
@@ -151,6 +154,7 @@ impl Login<'_> {
             began: grant.began,
             last_used: grant.token_until.unwrap_or(grant.expires) - TOKEN_LIFE,
         }));
+
         let mut sessions = self.store.sessions_of(user)?;
         sessions.retain(|session| self.now < session.idle_until.min(session.expires));
         traces.extend(sessions.into_iter().map(|session| Trace {
@@ -161,7 +165,8 @@ impl Login<'_> {
             began: session.began,
             last_used: session.idle_until - self.settings.session_idle,
         }));
-        // Of several traces of one session, the last stays: that of its newest token.
+
+        // Of several records of one session, the last stays: that of its newest token.
         let with_id = |trace: Trace| (digest(&(trace.sid, &trace.client)), trace);
         Ok(traces.into_iter().map(with_id).collect())
     }

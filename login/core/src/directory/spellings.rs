@@ -8,7 +8,8 @@ use crate::names::composed;
 use crate::records::{Person, User};
 use crate::settings::Settings;
 
-/// A list's people with each group in the spelling that the site uses, and a warning for each spelling that was replaced.
+/// A list's people with each group in the spelling that the instance uses, and a warning for each spelling that was
+/// replaced.
 ///
 /// Applications know a group by the spelling that users have, so that one stays. If users have several, those stay that
 /// the settings name, so that nobody loses an application.
@@ -24,6 +25,7 @@ pub(super) fn unified<'p>(
         .named_groups()
         .filter(|named| named.key != "protected_groups");
     let named = distinguished(named.map(|named| named.group));
+
     let mut kept = HashMap::<_, Vec<_>>::new();
     for group in held.intersection(&named) {
         kept.entry(comparable(group)).or_default().push(*group);
@@ -37,6 +39,7 @@ pub(super) fn unified<'p>(
         kept.entry(comparable(group))
             .or_insert_with(|| vec![*group]);
     }
+
     let others = listed
         .iter()
         .map(|group| (*group, &kept[&comparable(group)][..]));
@@ -45,6 +48,7 @@ pub(super) fn unified<'p>(
         let kept = Vec::from_iter(kept.iter().map(|one| format!("{one:?}"))).join(" and ");
         format!("the list's group {group:?} is taken for {kept}, as a directory does")
     };
+
     let mut people = Cow::Borrowed(people);
     if !others.is_empty() {
         for groups in people.to_mut().iter_mut().flat_map(|one| &mut one.groups) {
@@ -58,6 +62,7 @@ pub(super) fn unified<'p>(
                 .collect();
         }
     }
+
     (people, others.iter().map(warning).collect())
 }
 
@@ -87,6 +92,7 @@ pub(super) fn comparable(dn: &str) -> String {
                 let text = Vec::from_iter(text.split_whitespace()).join(" ");
                 // Its quotation marks keep an escaped comma apart from one that divides.
                 parts.extend((!text.is_empty()).then(|| format!("{:?}", composed(&text))));
+
                 let Some((divider, after)) = rest.split_first() else {
                     return parts;
                 };
@@ -96,6 +102,7 @@ pub(super) fn comparable(dn: &str) -> String {
             }
             [byte, ..] => (*byte, 1),
         };
+
         part.push(byte);
         rest = &rest[length..];
     }

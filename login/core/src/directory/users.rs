@@ -36,12 +36,14 @@ impl Person {
             .chain([&self.name])
             .chain(optional.into_iter().flatten().filter(given));
         let mut texts = names.clone().chain(&self.email);
+
         if let Some(bad) = texts.find(|text| text.trim() != *text && hidden_in(text).is_none()) {
             return Err(format!(
                 "{:?} begins or ends with a blank; remove the blank",
                 String::from_iter(bad.chars().take(LONGEST_TEXT))
             ));
         }
+
         if let Some(bad) = names.find(|text| !is_name(text)) {
             let why = match hidden_in(bad) {
                 Some(hidden) => {
@@ -54,6 +56,7 @@ impl Person {
         if groups.len() > MOST_GROUPS {
             return Err(format!("a user can have at most {MOST_GROUPS} groups"));
         }
+
         if let Some(bad) = self
             .email
             .iter()
@@ -72,6 +75,7 @@ impl Person {
                 hidden.unwrap_or_default()
             ));
         }
+
         match self
             .language
             .iter()
@@ -86,7 +90,7 @@ impl Person {
         }
     }
 
-    /// The name stays as it is.
+    /// Returns `user` with the fields that are given here. The name stays as it is.
     pub(crate) fn applied_to(&self, mut user: User) -> User {
         for (field, given) in [
             (&mut user.email, &self.email),
@@ -100,6 +104,7 @@ impl Person {
                 *field = given.clone().filter(|text| !text.is_empty());
             }
         }
+
         if let Some(groups) = &self.groups {
             user.groups.clone_from(groups);
         }
@@ -123,6 +128,7 @@ impl User {
             ]
             .map(|(field, value)| (field, value.unwrap_or_default()))
         };
+
         let pairs = fields(self)
             .into_iter()
             .zip(fields(new))
@@ -162,7 +168,7 @@ impl Login<'_> {
         }
     }
 
-    /// Nobody else can take this name in this transaction.
+    /// Locks the name, so that nobody else can take it during this transaction.
     pub(crate) fn lock_for_name(&self, name: &str) -> Result<()> {
         self.store.lock(&format!("the name {}", folded(name)))
     }
@@ -244,13 +250,14 @@ impl Login<'_> {
         })
     }
 
-    /// The same for a few people of an import, whom its plan has checked. It leaves out those whose names have been taken
-    /// since. Nothing else may write.
+    /// Adds a few people of an import, whom its plan has checked. Leaves out those whose names have been taken since.
+    /// Needs an exclusive transaction.
     pub(crate) fn add_all(&self, people: &[&Person]) -> Result<()> {
         let forms = |person: &Person| [folded_as_before(&person.name), folded(&person.name)];
         let wanted = BTreeSet::from_iter(people.iter().flat_map(|person| forms(person)));
         let found = self.store.users_named(&Vec::from_iter(wanted))?;
         let mut taken = BTreeSet::from_iter(found.into_iter().map(|user| user.folded));
+
         let mut users = Vec::new();
         for person in people {
             if forms(person).iter().any(|name| taken.contains(name))
@@ -262,6 +269,7 @@ impl Login<'_> {
             taken.insert(user.folded.clone());
             users.push(person.applied_to(user));
         }
+
         let ids = Vec::from_iter(users.iter().map(|user| user.id));
         self.note_all(What::UserAdded, &ids, None)?;
         self.store.save_users(&users)
@@ -276,6 +284,7 @@ impl Login<'_> {
                 Some(user) => user,
                 None => self.newcomer(&person.name)?,
             };
+
             self.store.lock_user(user.id)?;
             self.replace(before.as_ref(), user, person)
         })
@@ -287,6 +296,7 @@ impl Login<'_> {
         self.atomically(|| {
             self.lock_for_name(&person.name)?;
             self.store.lock_user(user)?;
+
             let before = self.store.user(user)?;
             if let Some(other) = self
                 .find_user(&person.name)?
@@ -297,6 +307,7 @@ impl Login<'_> {
                     other.name
                 )));
             }
+
             let User { name, folded, .. } = match person.name == before.name {
                 true => before.clone(),
                 false => self.newcomer(&person.name)?,
@@ -321,6 +332,7 @@ impl Login<'_> {
         if let Some(old) = before.filter(|_| person.email.is_some()) {
             self.take_over_address(old, &user)?;
         }
+
         match before {
             None => self.note(What::UserAdded, user.id, None, None)?,
             Some(old) if *old == user => return Ok(user),
@@ -337,6 +349,7 @@ impl Login<'_> {
                 )?;
             }
         }
+
         self.store.save_user(&user)?;
         Ok(user)
     }
@@ -350,6 +363,7 @@ impl Login<'_> {
                     "a D-TA has not confirmed the revocation of a device of {name}; disable the user until it has"
                 )));
             }
+
             self.end_users(&[user])?;
             self.store.forget_invited(user)?;
             self.store.forget_disabled_by_help_desk(&[user])?;
@@ -392,7 +406,7 @@ impl Login<'_> {
         self.note_all(What::UserDisabled, &ids, None)
     }
 
-    /// Also forgets the user's wrong PINs without a proof.
+    /// Enables the user, and forgets their wrong PINs without a proof.
     pub fn enable(&self, user: UserId) -> Result<()> {
         self.as_user(user, |_| {
             let before = self.store.user(user)?;
@@ -401,6 +415,7 @@ impl Login<'_> {
                 self.end_users(&[user])?;
                 self.store.forget_disabled_by_help_desk(&[user])?;
             }
+
             self.store.save_user(&User {
                 disabled_at: None,
                 unlisted_at: None,
@@ -417,6 +432,7 @@ impl Login<'_> {
                 "{name:?} is another user's `sub`, so it cannot be a name"
             )));
         }
+
         Ok(User {
             id: UserId(random()),
             name: name.to_owned(),

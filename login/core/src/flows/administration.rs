@@ -1,8 +1,8 @@
-//! What an administrator may order at the console, beyond all that the help desk may.
+//! What an administrator may request at the console, beyond all that the help desk may.
 //!
 //! No administrator can end their own access: not by their account, their group, their device, or the console's
-//! application. An order holds the locks of the one who gives it and of the one whom it concerns, so two administrators
-//! cannot remove each other at once either. One of them always remains.
+//! application. A request holds the locks of its sender and of the user whom it concerns, so two administrators cannot
+//! remove each other at once either. One of them always remains.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -19,7 +19,7 @@ use crate::{Error, Event, Login, Result, Secret};
 /// Only the verifier sets these keys of an application.
 const NOT_TERMS: [&str; 3] = ["id", "public", "secret_sha256"];
 const STALE: &str = "somebody has changed it since this form was opened; open it again";
-/// For one order. Each is a commit, and the console waits for them all.
+/// The limit for one request. Each reminder is a commit, and the console waits for them all.
 const MOST_REMINDERS: u32 = 1_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -51,26 +51,26 @@ pub enum AppOrder {
     Remove,
 }
 
-/// An order about an application that has been carried out.
+/// The result of an administrator's request about an application.
 pub struct Ordered {
     pub command: AppCommand,
-    /// Only if the order has made one.
+    /// The new client secret, if the request has generated one.
     pub secret: Option<Secret>,
 }
 
-/// What has come of an order to remind those who have not enrolled.
+/// The result of a request to remind those who have not enrolled.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reminded {
     /// The invitations that are now in the outbox.
     pub mailed: u32,
     /// The users whose address from the console invites nobody until somebody confirms it.
     pub unconfirmed: u32,
-    /// The users who are left for a further order.
+    /// The users who are left for a further request.
     pub left: u32,
 }
 
 impl App {
-    /// As the console may know it.
+    /// The application as the console may see it.
     pub fn without_secret(&self) -> Self {
         Self {
             secret_sha256: None,
@@ -78,12 +78,12 @@ impl App {
         }
     }
 
-    /// Changes with each setting but the secret.
+    /// A digest of every setting but the secret.
     pub fn version(&self) -> String {
         digest(&self.without_secret())
     }
 
-    /// Changes with the secret too. So of two orders for a new secret, only the first counts.
+    /// A digest that covers the secret too. So of two requests for a new secret, only the first counts.
     pub fn version_with_secret(&self) -> String {
         digest(self)
     }
@@ -131,6 +131,7 @@ impl Login<'_> {
             new.changes_to(&before).check().map_err(Error::Mistake)?;
             self.refuse_look_alikes(new, Some(&before))?;
         }
+
         self.atomically(|| {
             if let UserOrder::Describe(new) = order {
                 self.lock_for_name(&new.name)?;
@@ -141,6 +142,7 @@ impl Login<'_> {
                 // application denies that group. A removal frees the name.
                 member.expect_to_grant()?;
                 seen.map_or(Ok(()), |seen| self.expect_as_seen(user, seen))?;
+
                 let before = self.store.user(user)?;
                 let same = Person::named(&before.name);
                 match order {
@@ -171,8 +173,8 @@ impl Login<'_> {
         })
     }
 
-    /// Mails a new invitation to the enabled users who have never had a device. Whoever has an open invitation gets none,
-    /// so a second order mails nobody twice.
+    /// Emails a new invitation to the enabled users who have never had a device. Whoever has an open invitation gets
+    /// none, so a second request emails nobody twice.
     pub fn remind_newcomers(&self, badge: Badge<'_>) -> Result<Reminded> {
         self.expect_fresh_administrator(badge)?;
         if !self.settings.sends_mail {
@@ -196,6 +198,7 @@ impl Login<'_> {
                 Ok(())
             })?;
         }
+
         Ok(reminded)
     }
 
@@ -218,8 +221,9 @@ impl Login<'_> {
         }
     }
 
-    /// Carries out an administrator's order about the application `id`. The check of the token, the check of the version,
-    /// the change and its event are one transaction. `known` learns of the change by the next [`Self::sync_apps`].
+    /// Carries out an administrator's request about the application `id`. The check of the token, the check of the
+    /// version, the change and its event are one transaction. `known` learns of the change by the next
+    /// [`Self::sync_apps`].
     ///
     /// `seen` is the [`App::version_with_secret`] that the administrator was shown.
     pub fn order_app(
@@ -234,6 +238,7 @@ impl Login<'_> {
             let mut latest = known.clone();
             self.lock_apps()?;
             self.sync_apps(&mut latest, AppChange::None)?;
+
             self.as_member(badge, None, |member| {
                 member.expect_to_administer()?;
                 let old = latest.apps().into_iter().find(|app| app.id == id);
@@ -244,6 +249,7 @@ impl Login<'_> {
                 {
                     return Err(Error::Mistake(format!("application {id:?}: {STALE}")));
                 }
+
                 let ordered = self.decide_app_order(badge, id, old, order)?;
                 member.expect_to_grant()?;
                 self.sync_apps(
@@ -268,6 +274,7 @@ impl Login<'_> {
                 "it stands for this console, so only an operator can change it",
             ));
         }
+
         let secret = Secret::long();
         let secret_sha256 = Some(base::sha256(secret.0.as_bytes()));
         let new = match (order, &old) {
@@ -294,11 +301,13 @@ impl Login<'_> {
             }),
             (AppOrder::Remove, Some(_)) => None,
         };
+
         App::check_all(new.as_slice()).map_err(Error::Mistake)?;
         let algorithms = self.settings.id_tokens.algorithms();
         if new.iter().any(|new| !algorithms.contains(&new.algorithm)) {
             return Err(mistake("`id_token_keys` has no key for its algorithm"));
         }
+
         let has_it = new.iter().any(|new| new.secret_sha256 == secret_sha256);
         Ok(Ordered {
             secret: has_it.then_some(secret),
@@ -311,7 +320,7 @@ impl Login<'_> {
         })
     }
 
-    /// The last `most` events that say why this application's calls have failed, oldest first.
+    /// The last `limit` events that say why this application's calls have failed, oldest first.
     pub fn failed_calls(&self, app: &App, most: u32) -> Result<Vec<Event>> {
         self.store.complaints(&app.id, most)
     }

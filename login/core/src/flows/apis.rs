@@ -20,6 +20,7 @@ impl Login<'_> {
                 OAuth::UnauthorizedClient.because("this application does not have introspect")
             );
         }
+
         let token = form.required("token", "token is missing")?;
         let known = match self.api_token(token) {
             Some(token) => self.describe_api_token(caller, &token)?,
@@ -28,6 +29,7 @@ impl Login<'_> {
         let Some(mut answer) = known else {
             return Ok(json!({ "active": false }));
         };
+
         answer["active"] = json!(true);
         answer["token_type"] = json!("Bearer");
         answer["iss"] = json!(self.settings.issuer);
@@ -52,6 +54,7 @@ impl Login<'_> {
             app.allowed_scopes.iter().map(|rule| &rule.scope),
         );
         let scopes = BTreeSet::from_iter(allowed.filter(|scope| asked.contains(&scope.as_str())));
+
         Ok(Authorization {
             resource: resource.map(check).transpose()?,
             api_scopes: scopes.into_iter().cloned().collect(),
@@ -70,6 +73,7 @@ impl Login<'_> {
         let Some(api) = self.api_for(app, &grant.authorization, form)? else {
             return Ok(None);
         };
+
         let outside = OAuth::InvalidTarget.because("the user is in none of this resource's groups");
         let admitted = unless_refused(locked.admit(grant.device, api, Flow::Api))?;
         admitted.ok_or(outside).map(Some)
@@ -90,6 +94,7 @@ impl Login<'_> {
         if granted.is_some_and(|granted| granted != resource) {
             return Err(OAuth::InvalidTarget.because("the login was for another resource, which its request or default_resource has named"));
         }
+
         let api = self.check_call(app, resource)?;
         let unseen = OAuth::InvalidTarget
             .because("the application got this resource only after the login; sign in again");
@@ -108,6 +113,7 @@ impl Login<'_> {
         let Some(client) = client.filter(is_for_the_caller) else {
             return Ok(None);
         };
+
         let claims = if token.is_a_services() {
             let holds = self.is_still_a_service(client, token);
             holds.then(|| caller.claims_of_a_service(client, &token.scopes()))
@@ -125,6 +131,7 @@ impl Login<'_> {
         let Some(token) = token.filter(|token| token.authorization.client == caller.id) else {
             return Ok(None);
         };
+
         let scopes = Vec::from_iter(
             token
                 .authorization

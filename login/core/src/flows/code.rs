@@ -57,9 +57,9 @@ pub(super) struct Request {
 #[derive(Serialize, Deserialize)]
 pub(super) enum Entry {
     Session(SessionId),
-    /// It counts for one code.
+    /// The PIN counts for one code, and begins no browser session.
     Once(Proven, Via),
-    /// None was typed: the person will not sign.
+    /// No PIN was typed, because the person declines to sign.
     Refused,
 }
 
@@ -101,10 +101,12 @@ impl Login<'_> {
             self.complain_of_id(form.get("client_id"))?;
             return Err(Refusal::UnknownApplication.into());
         };
+
         let pushed = self.pushed(app, form)?;
         let (form, signing) = pushed
             .as_ref()
             .map_or((form, None), |(form, signing)| (form, signing.clone()));
+
         let redirect = form.get("redirect_uri").unwrap_or_default();
         if !app.has_among(&app.redirect, redirect) {
             self.complain(
@@ -114,6 +116,7 @@ impl Login<'_> {
             )?;
             return Err(Refusal::UnknownRedirect.into());
         }
+
         let (error, description) = match self.check_request(form, app, redirect, signing) {
             Err(Error::OAuth(error, description)) => {
                 self.complain_of(What::RequestRefused, Some(app), form, error, description)?;
@@ -124,6 +127,7 @@ impl Login<'_> {
                 decided => return decided,
             },
         };
+
         let object = request_object(form).unwrap_or_default();
         let given = |name| form.get(name).or(object[name].as_str());
         Ok(Response::new(
@@ -215,6 +219,7 @@ impl Login<'_> {
                     .unpack(Label::RequestOf(mark), packed, self.now)
             })
             .ok_or(Refusal::StaleRequest)?;
+
         let app = self
             .settings
             .app(&request.authorization.client)
@@ -225,7 +230,7 @@ impl Login<'_> {
         }
     }
 
-    /// Proof that `request` has the PIN that it needs. The page may need to show news before it continues.
+    /// Packs proof that `request` has the PIN that it needs. The page may need to show notices before it continues.
     pub(super) fn pack_onward(&self, request: &str, entry: &Entry) -> String {
         let expires = self.now + READING_TIME;
         self.fleeting().pack(
@@ -243,6 +248,7 @@ impl Login<'_> {
             .unpack(Label::Onward, packed, self.now)
             .ok_or(Refusal::StaleRequest)?;
         let (app, request) = self.held_request(&request, browser)?;
+
         match entry {
             Entry::Refused => Ok(self.back_to(&request, ("error", OAuth::AccessDenied.code()))),
             Entry::Session(sid) => self
@@ -284,7 +290,7 @@ impl Login<'_> {
         Ok(Some(self.back_to(&request, ("code", &code.0))))
     }
 
-    /// Has the mint remember that the PIN was typed just now, for one code.
+    /// Stores an approval, which says that the PIN was typed just now, for one code.
     pub(super) fn proven(&self, admitted: &Admitted<'_, '_>) -> Result<Proven> {
         Ok(Proven {
             user: admitted.user().id,
@@ -294,7 +300,8 @@ impl Login<'_> {
         })
     }
 
-    /// Whether the database has the approval that `proven` describes. An approval ends with its use, and with each of its owners.
+    /// Whether the database has the approval that `record` describes. An approval ends with its use, and with each of
+    /// its owners.
     pub(super) fn is_approved(&self, proven: &Proven, app: &App) -> Result<bool> {
         let Some(sid) = proven.sid else {
             return self.another_verifier_trusts_macs();
@@ -335,9 +342,11 @@ impl Login<'_> {
             }
             admitted => admitted,
         }?;
+
         if !self.is_approved(&proven, app)? {
             return Err(Refusal::SignedOut.into());
         }
+
         let sid = proven.sid.unwrap_or_else(SessionId::of_its_own);
         self.store.end_sessions(Sessions::One(proven.user, sid))?;
         let code = admitted.code(authorization, sid, proven.began)?;
@@ -373,6 +382,7 @@ impl Login<'_> {
                 return Err(error.because("send plain parameters"));
             }
         }
+
         if form
             .get("response_type")
             .ok_or(invalid("response_type is missing"))?
@@ -386,6 +396,7 @@ impl Login<'_> {
         let mode = mode.ok_or(invalid(
             "response_mode must be query, fragment or form_post",
         ))?;
+
         let asked = form.words("scope");
         let of_apis = self.asked_of_apis(app, form)?;
         // A signature comes in the ID token.
@@ -394,6 +405,7 @@ impl Login<'_> {
                 "scope must include openid, unless the request is for a resource in may_call",
             ));
         }
+
         match (
             form.get("code_challenge"),
             form.get("code_challenge_method"),
@@ -402,6 +414,7 @@ impl Login<'_> {
             (None, None) if !app.public => {}
             _ => return Err(invalid("expected a code_challenge with the method S256")),
         }
+
         let scopes = self.scopes_for(app, &asked);
         let request = Request {
             authorization: Authorization {
@@ -425,6 +438,7 @@ impl Login<'_> {
             signing,
             max_age: None,
         };
+
         match serde_json::json!(request).to_string().len() <= LONGEST_REQUEST {
             true => Ok(request),
             false => Err(invalid("state, nonce and hints exceed 8 KiB")),
@@ -479,6 +493,7 @@ impl Login<'_> {
             Ok(None) | Err(Error::Refused(Refusal::NotAllowed)) => {}
             Err(error) => return Err(error),
         }
+
         let mark = browser.marks.first().ok_or(Refusal::Malformed)?;
         let packed =
             self.settings
@@ -497,6 +512,7 @@ pub(super) fn prompt_and_max_age(form: &Form) -> Result<(Vec<&str>, Option<u64>)
     if prompt.contains(&"none") && prompt.len() > 1 {
         return Err(invalid("prompt=none cannot be combined with other values"));
     }
+
     let max_age = form
         .get("max_age")
         .map(str::parse::<u64>)

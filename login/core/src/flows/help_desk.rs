@@ -1,5 +1,5 @@
-//! What a member of the help desk may order. The console only passes the member's access token on, so whoever takes
-//! the console over gains no more than the members who use it may do.
+//! What a member of the help desk may request. The console only passes the member's access token on, so whoever
+//! compromises the console gains no more than the members who use it may do.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ use crate::records::{Person, User};
 use crate::settings::HelpDesk;
 use crate::{Ending, Error, HOUR, Login, MINUTE, Refusal, Result, Seconds, Secret};
 
-/// From the PIN on.
+/// How long a console session lasts after its PIN.
 pub const SESSION_LIFE: Seconds = 15 * MINUTE;
 pub(super) const INVITATION_LIFE: Seconds = 72 * HOUR;
 
@@ -92,9 +92,11 @@ impl Login<'_> {
     pub fn add_for(&self, badge: Badge<'_>, new: &Newcomer, by_mail: bool) -> Result<Invitation> {
         let person = new.person();
         person.check().map_err(Error::Mistake)?;
+
         // This reads every user, so it holds no lock. Whoever slips in meanwhile is no older than the new user.
         self.member(badge)?;
         self.refuse_look_alikes(new, None)?;
+
         self.atomically(|| {
             self.lock_for_name(&person.name)?;
             self.as_member(badge, None, |member| {
@@ -106,7 +108,7 @@ impl Login<'_> {
         })
     }
 
-    /// Returns the invitation, if that is what was ordered.
+    /// Makes the change, and returns the invitation if one was requested.
     pub fn change_for(
         &self,
         badge: Badge<'_>,
@@ -116,6 +118,7 @@ impl Login<'_> {
         self.as_member(badge, Some(user), |member| {
             let user = self.store.user(user)?;
             member.expect_to_reach(&user)?;
+
             match change {
                 Change::Invite { by_mail } => {
                     member.expect_to_grant()?;
@@ -168,6 +171,7 @@ impl Login<'_> {
                     self.revoke(&user, std::slice::from_ref(device), ending)?
                 }
             }
+
             member.expect_to_stay(self).map(|()| None)
         })
     }
@@ -197,6 +201,7 @@ impl Login<'_> {
                 ))),
             }
         };
+
         self.as_user_with(find()?.user, other, |locked: &Locked<'_, '_>| {
             let token = find()?;
             work(&locked.member(token.device, desk, token.began)?)
@@ -217,6 +222,7 @@ impl Login<'_> {
             .into_iter()
             .filter(|(_, text, old)| Some(*text) != *old);
         let wanted = Vec::from_iter(wanted.map(|(kind, text, _)| (kind, could_pass_for(text))));
+
         self.store.each_name(|name, email| {
             if own.is_some_and(|own| own.name == name) {
                 return Ok(());

@@ -1,4 +1,4 @@
-//! The ways in which somebody gets something. Each asks the gate, and has the mint make what it gives.
+//! The flows by which somebody gets access. Each asks `access::gate`, and has `access::mint` issue what it gives.
 //!
 //! | file | who gets what |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! One-time passwords, for RADIUS, LDAP and password forms. Each belongs to one application, so that a break-in at one
-//! opens no other.
+//! One-time passwords, for RADIUS, LDAP and password forms. Each belongs to one application, so that a compromise of
+//! one opens no other.
 
 use url::form_urlencoded;
 
@@ -19,12 +19,14 @@ impl Login<'_> {
         if !Flow::Password.is_on_at(app, self) {
             return Err(OAuth::UnauthorizedClient.because("this application does not have radius"));
         }
+
         let open = || self.open_code_of(name, password, Use::Password);
         self.with_code(open, |locked, Open { code, .. }| {
             let device = code.made_by.device();
             let device = device
                 .filter(|_| code.label.as_ref().is_none_or(|owner| *owner == app.id))
                 .ok_or(Refusal::UnknownCode)?;
+
             self.store.end_codes(Codes::One(&code))?;
             locked
                 .admit(device, app, Flow::Password)?
@@ -37,6 +39,7 @@ impl Login<'_> {
         if state.is_some_and(|state| state.len() > LONGEST_STATE) {
             return Err(Refusal::Malformed.into());
         }
+
         let mut takers = self.apps_with(Flow::Password);
         let app = takers.find(|app| id.is_none_or(|id| id == app.id));
         Ok(app
@@ -64,6 +67,7 @@ impl Login<'_> {
             );
             to.redirect = Some(Secret(format!("{form}#{}", fields.0)));
         }
+
         to.code = Some(password);
         Ok(())
     }

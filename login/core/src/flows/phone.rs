@@ -23,7 +23,7 @@ use crate::{Browser, Login, MINUTE, Refusal, Result, Seconds, Secret, budgets, r
 const LIFE: Seconds = 2 * MINUTE;
 const MOST_TRIES: u32 = 3;
 
-/// A screen that waits.
+/// A browser or terminal that waits for a phone's approval.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Screen {
     /// A tag of the request, which only the browser with its mark can use.
@@ -33,7 +33,7 @@ pub(super) struct Screen {
     user: Option<UserId>,
     browser: String,
     address: String,
-    /// With a tag of the digits.
+    /// The approval, and a tag of the digits.
     approved: Option<(Proven, String)>,
     tries: u32,
     /// The API that its first access token is for.
@@ -78,6 +78,7 @@ impl Login<'_> {
         if !Flow::Phone.is_on_at(app, self) || request.signing.is_some() {
             return Err(Refusal::NotFound.into());
         }
+
         let screen = Screen {
             request: self.fleeting().tag(Label::Screen, &[packed]),
             client: app.id.clone(),
@@ -87,6 +88,7 @@ impl Login<'_> {
             address: self.address.to_owned(),
             ..Screen::default()
         };
+
         let code = self.let_wait(&screen, &budgets::phone_codes(&self.network()), LIFE)?;
         let url = self.address_to_approve(&code.0);
         Ok((code, url))
@@ -106,7 +108,7 @@ impl Login<'_> {
         Ok(code)
     }
 
-    /// With an empty `code`, the page asks for one. The code may come from a stranger's link, and stays one word.
+    /// With an empty `code`, the page asks for one. The code may come from an attacker's link, and stays one word.
     pub fn address_to_approve(&self, code: &str) -> Secret {
         let code = String::from_iter(code.chars().filter(char::is_ascii_alphanumeric).take(32));
         Secret(format!("{}#approve={code}", self.page()))
@@ -124,7 +126,7 @@ impl Login<'_> {
         })
     }
 
-    /// "Not me", or the screen has given up.
+    /// Drops the waiting screen, because the person has answered "Not me" or the screen has given up.
     pub fn decline(&self, code: &Secret) -> Result<()> {
         self.store
             .take_waiting(&self.screen(code)?.0.hash)
@@ -142,6 +144,7 @@ impl Login<'_> {
         if screen.user.is_some_and(|wanted| wanted != user) {
             return Err(Refusal::OtherUser.into());
         }
+
         self.check_before_the_pin(device, user, app, screen.flow())?;
         let api = self.api_of(&screen, app)?;
         api.map_or(Ok(()), |api| {
@@ -156,10 +159,12 @@ impl Login<'_> {
         if let Some(api) = self.api_of(&screen, app)? {
             self.check_entry(admitted.device(), admitted.user().id, api, Flow::Api)?;
         }
+
         if let Some(authorization) = screen.terminal {
             self.let_terminal_in(&waiting, authorization, &admitted)?;
             return admitted.note(What::Approved).map(|()| None);
         }
+
         let digits = Secret(format!("{:06}", u64::from_be_bytes(random().0) % 1_000_000));
         screen.approved = Some((
             self.proven(&admitted)?,
@@ -171,11 +176,13 @@ impl Login<'_> {
         {
             return Err(Refusal::UnknownPhoneCode.into());
         }
+
         admitted.note(What::Approved)?;
         Ok(Some(digits))
     }
 
-    /// Takes the digits at the screen, and returns the value for [`Self::onward`]. A try is durable before it is compared.
+    /// Takes the digits at the screen, and returns the value for [`Self::onward`]. The attempt is durable before the
+    /// digits are compared.
     pub fn confirm(
         &self,
         packed: &str,
@@ -191,6 +198,7 @@ impl Login<'_> {
         {
             return Err(Refusal::UnknownPhoneCode.into());
         }
+
         let (proven, wanted) = screen.approved.clone().ok_or(Refusal::NotApproved)?;
         screen.tries += 1;
         if screen.tries > MOST_TRIES
@@ -201,6 +209,7 @@ impl Login<'_> {
         {
             return Err(Refusal::UnknownPhoneCode.into());
         }
+
         let is_right = same(&wanted, &self.hash_of_digits(&waiting, digits));
         match MOST_TRIES - screen.tries {
             left @ 1.. if !is_right => Err(Refusal::WrongDigits { left }.into()),
@@ -233,6 +242,7 @@ impl Login<'_> {
                 .find(|app| app.id == screen.client)?;
             Some((waiting, screen, app))
         };
+
         let waiting = self.store.waiting(&self.hash_for_phone(code), self.now)?;
         Ok(waiting.and_then(read).ok_or(Refusal::UnknownPhoneCode)?)
     }

@@ -1,8 +1,8 @@
 //! A login of the page or of `dta device`: challenge, answer and verdict.
 //!
-//! The order matters. The device's signature is checked first, so only the device's holder can spend a try. Its proof
-//! of `x` is next, so the try tests this device's PIN and nobody else's. Then the try is recorded as wrong. Only then
-//! is the pairing computed, so neither a crash nor a race gives a free guess.
+//! The order matters. The device's signature is checked first, so only the device's holder can spend an attempt. Its
+//! proof of `x` is next, so the attempt tests this device's PIN and nobody else's. Then the attempt is recorded as
+//! wrong. Only then is the pairing computed, so neither a crash nor a race gives a free guess.
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use base::Hex;
@@ -35,7 +35,7 @@ pub(super) struct Pending {
     expires: Seconds,
 }
 
-/// An answer whose try is recorded as wrong.
+/// A device's answer to the challenge, whose attempt is recorded as wrong.
 pub struct Counted {
     spent: Spent,
     purpose: Purpose,
@@ -51,7 +51,7 @@ pub struct Tested {
 }
 
 impl Counted {
-    /// `settings` are those under which it was counted.
+    /// Computes the pairing. `settings` are those under which the attempt was counted.
     pub fn test(self, settings: &Settings) -> Tested {
         let master = settings.masters().find(|master| master.id == self.master);
         let verdict = master.map_or(Verdict::BadPin, |master| {
@@ -65,8 +65,8 @@ impl Counted {
 }
 
 impl Tested {
-    /// Call it once [`Login::conclude`] has succeeded and is durable. Otherwise the try of a right PIN is left to
-    /// [`Login::make_refunds`].
+    /// Call this once [`Login::conclude`] has succeeded and is durable. Otherwise the attempt of a correct PIN is left
+    /// to [`Login::make_refunds`].
     pub fn settled(self) {
         self.paired.settled();
     }
@@ -78,6 +78,7 @@ impl Login<'_> {
         if begin.day.is_some_and(|day| day != self.today()) {
             return Err(Refusal::Expired.into());
         }
+
         let y = Hex(<Challenge>::random()
             .map_err(|_| Refusal::Unavailable)?
             .to_be_bytes());
@@ -94,6 +95,7 @@ impl Login<'_> {
             expires: self.now + ANSWER_WITHIN,
         };
         self.check_purpose(&pending, browser)?;
+
         Ok(Begun {
             login: self
                 .fleeting()
@@ -103,7 +105,7 @@ impl Login<'_> {
         })
     }
 
-    /// Checks all of an answer but its PIN, and spends a try.
+    /// Checks all of an answer but its PIN, and spends an attempt.
     pub fn count(&self, finish: &Finish, browser: &Browser) -> Result<Counted> {
         let pending = self.pending(&finish.login)?;
         let signed = signed_text(
@@ -116,13 +118,16 @@ impl Login<'_> {
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &pending.public_key)
             .verify(signed.as_bytes(), &finish.signature.0)
             .map_err(|_| Refusal::BadSignature)?;
+
         self.check_purpose(&pending, browser)?;
+
         let master = self
             .key_of(&self.settings.master, pending.master)
             .ok_or(Refusal::Removed)?;
         let (opened, v) = self
             .reopen(master, &pending, &finish.v)
             .ok_or(Refusal::Malformed)?;
+
         let is_valid = |proof: Hex<64>| {
             KnowledgeProof::from_bytes(&proof.0)
                 .is_ok_and(|proof| opened.check_proof(&proof, finish.login.as_bytes()).is_ok())
@@ -135,9 +140,11 @@ impl Login<'_> {
             proof: finish.proof.map_or(Proof::Missing, |_| Proof::Checked),
             displaces: self.named_by(browser)?.map(|session| session.user),
         };
+
         if !finish.proof.is_none_or(is_valid) {
             return self.refuse(&attempt, Refusal::BadProof, What::BadProof);
         }
+
         Ok(Counted {
             spent: self.count_try(master, attempt)?,
             master: master.id,
@@ -147,7 +154,7 @@ impl Login<'_> {
         })
     }
 
-    /// Refuses a wrong PIN. If the PIN was right, refunds the try and carries out the login's purpose.
+    /// Refuses a wrong PIN. If the PIN was correct, refunds the attempt and carries out the login's purpose.
     ///
     /// A device that `goes_onward` follows a redirect at once. If nothing stands in the way, its sign-in gets the
     /// application's code in place of a value for [`Self::onward`].
@@ -163,8 +170,8 @@ impl Login<'_> {
         judged.map(|(finished, ())| finished)
     }
 
-    /// Opens a login id, and checks that its public key is its device's. The MAC does not show that, because a thief of
-    /// the signing key and a backup can make one.
+    /// Unpacks a login id, and checks that its public key is its device's. The MAC does not show that, because an
+    /// attacker with the signing key and a backup can forge one.
     fn pending(&self, login_id: &str) -> Result<Pending> {
         let pending: Pending = self
             .fleeting()
@@ -196,11 +203,13 @@ impl Login<'_> {
             LoginPoint::from_compressed(&pending.u.0).ok()?,
             LoginPoint::from_compressed(&v.0).ok()?,
         );
+
         let identity = &pending.identity.into();
         let claim = match pending.day {
             Some(day) => Claim::with_permit(Suite::Ro, identity, Day::new(day)),
             None => Claim::without_permit(Suite::Ro, identity),
         };
+
         // Use the day on which the login began: midnight may have passed since.
         let day = Day::new(pending.day.unwrap_or(self.today()));
         let y = Challenge::from_be_bytes(&pending.y.0).ok()?;

@@ -1,4 +1,4 @@
-//! What a PIN is typed for: each purpose's checks before the try, and its reward after the pairing.
+//! What a PIN is typed for: each purpose's checks before the attempt, and what it grants after the pairing.
 
 use super::code::Entry;
 use super::pin::Pending;
@@ -18,10 +18,11 @@ impl Login<'_> {
         self.check_wanted(wanted, device.id(), device.user(), browser)
     }
 
-    /// Runs every check that could refuse a correct PIN, before a try is spent.
+    /// Runs every check that could refuse a correct PIN, before an attempt is spent.
     pub(super) fn check_purpose(&self, login: &Pending, browser: &Browser) -> Result<()> {
         let unless = |is_right: bool| is_right.then_some(()).ok_or(Refusal::Malformed.into());
         let check = |wanted| self.check_wanted(&wanted, login.identity, login.user, browser);
+
         match &login.purpose {
             Purpose::SignIn { request: None } | Purpose::AddDevice => Ok(()),
             // The PIN gives a session even to somebody whom this application does not let in.
@@ -72,7 +73,7 @@ impl Login<'_> {
                     return Ok(());
                 };
 
-                // A code lasts a minute, so it must wait until the person has read the news.
+                // A code lasts a minute, so it must wait until the person has read the notices.
                 let has_news = accepted.wrong > 0 || !accepted.new_devices.is_empty();
                 if goes_onward
                     && !has_news
@@ -93,6 +94,7 @@ impl Login<'_> {
                     true => Ending::ReportedLost,
                     false => Ending::Replaced,
                 };
+
                 // After a move, the page removes the device that this one was. That must not end this one too.
                 let earlier = self.earlier_selves(who.device())?;
                 let mut gone = devices.iter().filter(|one| *lost || !earlier.contains(one));
@@ -110,6 +112,7 @@ impl Login<'_> {
                 accepted.onward = Some(self.accept_signature(request, browser, signature, who)?)
             }
         }
+
         Ok(())
     }
 
@@ -132,6 +135,7 @@ impl Login<'_> {
                 (app, Flow::Sign)
             }
         };
+
         self.check_before_the_pin(device, user, app, flow)
     }
 }

@@ -43,11 +43,13 @@ impl Login<'_> {
             .get("redirect_uri")
             .filter(|address| app.has_among(&app.redirect, address))
             .ok_or(OAuth::UnknownRedirect.because("redirect_uri is not registered"))?;
+
         let (code, content) = (Secret::long(), form.encoded_for(&app.id, &PARAMETERS));
         let hash = self.fleeting().tag(Label::Pushed, &[&app.id, &code.0]);
         let signing = detail_in(form)?.map(|_| hash.clone());
         self.check_request(form, app, redirect, signing.clone())?;
         prompt_and_max_age(form)?;
+
         match signing {
             Some(_) if !Flow::Sign.is_on_at(app, self) => {
                 return Err(
@@ -63,6 +65,7 @@ impl Login<'_> {
             _ if content.len() > LONGEST_FORM => return Err(invalid("the request exceeds 48 KiB")),
             _ => {}
         }
+
         let network = self.network();
         let room = match app.public {
             true => budgets::pushed_by_strangers(&network),
@@ -70,6 +73,7 @@ impl Login<'_> {
         };
         self.store
             .add_waiting(&room, hash, content, self.now, LIFE)?;
+
         Ok(json!({ "request_uri": format!("{URN}{}", code.0), "expires_in": LIFE }))
     }
 
@@ -81,6 +85,7 @@ impl Login<'_> {
         else {
             return Ok(None);
         };
+
         let hash = self.fleeting().tag(Label::Pushed, &[&app.id, code]);
         let form = self.pushed_form(&hash)?;
         match detail_in(&form)? {

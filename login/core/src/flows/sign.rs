@@ -29,7 +29,7 @@ pub(super) struct Signed {
     aud: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     sub: Option<UserId>,
-    /// Without it, the verifier could use one signature for the same text again.
+    /// Without the nonce, the verifier could use one signature for the same text again.
     nonce: String,
     authorization_details: [Detail; 1],
 }
@@ -39,6 +39,7 @@ impl Login<'_> {
         let form = self.pushed_form(request.signing.as_ref().ok_or(Refusal::Malformed)?)?;
         let mut signers = self.apps_with(Flow::Sign);
         let may_sign = signers.any(|app| app.id == request.authorization.client);
+
         Ok(Signed {
             iss: self.settings.issuer.to_string(),
             aud: request.authorization.client.clone(),
@@ -50,7 +51,7 @@ impl Login<'_> {
         })
     }
 
-    /// That this device's key has signed exactly what the application asked for.
+    /// Checks that this device's key has signed exactly what the application asked for.
     pub(super) fn check_signature(
         &self,
         request: &str,
@@ -60,6 +61,7 @@ impl Login<'_> {
     ) -> Result<()> {
         let (_, request) = self.held_request(request, browser)?;
         request.expect_user(login.user)?;
+
         let wanted = Signed {
             sub: Some(login.user),
             ..self.to_sign(&request)?
@@ -81,18 +83,20 @@ impl Login<'_> {
         let (app, request) = self.held_request(packed, browser)?;
         let [detail] = self.to_sign(&request)?.authorization_details;
         let admitted = who.enter(app, Flow::Sign)?;
+
         if !self
             .store
             .take_waiting(&request.signing.unwrap_or_default())?
         {
             return Err(Refusal::StaleRequest.into());
         }
+
         admitted.note(What::Signed)?;
         let via = Via::Signed(detail, signature.to_owned());
         Ok(self.pack_onward(packed, &Entry::Once(self.proven(&admitted)?, via)))
     }
 
-    /// Uses the request up too.
+    /// Uses the request up without a signature, and returns the value for [`Self::onward`].
     pub fn refuse_to_sign(&self, packed: &str, browser: &Browser) -> Result<String> {
         let (_, request) = self.held_request(packed, browser)?;
         self.store
@@ -105,11 +109,13 @@ pub(super) fn detail_in(form: &Form) -> Result<Option<Detail>> {
     let Some(details) = form.get("authorization_details") else {
         return Ok(None);
     };
+
     let bad = |why| OAuth::InvalidAuthorizationDetails.because(why);
     let [detail]: [Detail; 1] = serde_json::from_str(details).map_err(|_| {
         bad("expected an array of one object with the type sign, a text, and optionally sha256")
     })?;
     let Detail::Sign { text, sha256 } = &detail;
+
     let blanks = Vec::from_iter(text.lines().map(is_blank));
     let mistakes = [
         (
@@ -135,6 +141,7 @@ pub(super) fn detail_in(form: &Form) -> Result<Option<Detail>> {
             "sha256 must be 64 hexadecimal digits",
         ),
     ];
+
     match mistakes.into_iter().find(|(is_made, _)| *is_made) {
         Some((_, why)) => Err(bad(why)),
         None => Ok(Some(detail)),
@@ -146,10 +153,12 @@ fn claims_of(jws: &str, key: &[u8]) -> Option<Signed> {
     let (signed, signature) = jws.rsplit_once('.')?;
     let (header, claims) = signed.split_once('.')?;
     let [x, y] = [key.get(1..33)?, key.get(33..)?].map(|part| BASE64.encode(part));
+
     // Byte for byte, so that no reader of the receipt can find another key in it.
     let wanted = format!(
         r#"{{"alg":"ES256","typ":"dta-sign+jwt","jwk":{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}}}"#
     );
+
     let checked = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key)
         .verify(signed.as_bytes(), &BASE64.decode(signature).ok()?);
     checked.ok().filter(|()| header == BASE64.encode(wanted))?;

@@ -11,8 +11,8 @@
 //!                                  \-- a client that begins on BLS12-381 --/
 //! ```
 //!
-//! These devices sign nothing, so a thief of the server share can forge one. They therefore have their own master key,
-//! get no session, and cannot invite a PIN page device.
+//! These devices sign nothing, so an attacker with the server share can forge one. They therefore have their own master
+//! key, get no session, and cannot invite a PIN page device.
 
 use base::{Hash, Hex};
 use mpin::server::DeviceKey;
@@ -34,7 +34,7 @@ use crate::{DAY, Error, Login, MINUTE, OAuth, Refusal, Result, Seconds, Secret, 
 /// The length of a public key on BN254CX.
 const FIRST_KEY_BYTES: usize = 128;
 const SIGNATURE_LIFE: Seconds = 5 * MINUTE;
-/// That of SHA-512, in hex.
+/// The length of a SHA-512 hash in hex.
 const LONGEST_HASH: usize = 128;
 
 pub struct Registration {
@@ -102,6 +102,7 @@ impl Login<'_> {
                 locked.owner_of(&code)?,
                 DeviceName::new(user.id, public_key),
             );
+
             let mut voucher = None;
             if device.public_key.len() != FIRST_KEY_BYTES {
                 device_key(&device)?;
@@ -118,6 +119,7 @@ impl Login<'_> {
             } else {
                 return Err(Refusal::UnknownCode.into());
             }
+
             Ok(Registration {
                 mpin_id: device.mpin_id,
                 voucher,
@@ -131,6 +133,7 @@ impl Login<'_> {
             .fleeting()
             .unpack(Label::Shares, voucher, self.now)
             .ok_or(Refusal::Expired)?;
+
         match self
             .check_device(self.stock_master()?, identity, user)?
             .1
@@ -154,6 +157,7 @@ impl Login<'_> {
             let u = point(u)?.to_compressed();
             (Some((Hex(u), Hex(y))), [&[0; 16][..], &y].concat())
         };
+
         let ticket = base::sha256(&device.mpin_id.0);
         let login = StockLogin {
             device,
@@ -187,6 +191,7 @@ impl Login<'_> {
                 Ok(Authenticated::RegisterAgain(token))
             });
         };
+
         let (master, key, v) = (
             self.stock_master()?,
             device_key(&pending.device)?,
@@ -197,6 +202,7 @@ impl Login<'_> {
         if self.is_a_sub(&user.name)? {
             return Err(Refusal::OtherUser.into());
         }
+
         let claim = Claim::without_permit(Suite::Milagro, &pending.device.identity());
         let login = LoginPoint::from_compressed(&u.0)
             .ok()
@@ -208,6 +214,7 @@ impl Login<'_> {
                     .ok()
             })
             .ok_or(Refusal::Unavailable)?;
+
         let attempt = Try {
             device: device.identity,
             user: user.id,
@@ -219,6 +226,7 @@ impl Login<'_> {
         // A login also finishes an enrolment, so the application's groups count only after the PIN.
         let spent = self.count_try(master, attempt)?;
         let paired = spent.paired(master.verifier.finish_for(login, &v, &key));
+
         // Applications see the signed token, so it must not be exchangeable for a code.
         let (finished, token) = match pending.for_code {
             true => self.judge(master, &paired, |who, _| {
@@ -235,6 +243,7 @@ impl Login<'_> {
                 (finished, token.sign(self.settings)?)
             }
         };
+
         paired.settled();
         Ok(Authenticated::Token(token, finished.devices_changed))
     }
@@ -247,6 +256,7 @@ impl Login<'_> {
                 OAuth::UnauthorizedClient.because("this application needs may_sign and stock")
             );
         }
+
         let Signature {
             mpin_id,
             public_key,
@@ -260,12 +270,14 @@ impl Login<'_> {
         let message = message.ok_or_else(|| {
             Error::Mistake("hash must be at most 128 hexadecimal digits".to_owned())
         })?;
+
         let expires = Seconds::from(time) + SIGNATURE_LIFE;
         if !(Seconds::from(time) - MINUTE..expires).contains(&self.now) {
             return Err(Error::Mistake(
                 "timestamp must be within the last five minutes, in seconds".to_owned(),
             ));
         }
+
         let (master, name) = (
             self.stock_master()?,
             DeviceName {
@@ -275,6 +287,7 @@ impl Login<'_> {
         );
         let (key, u, v) = (device_key(&name)?, point(&u)?, point(&v)?);
         let (user, device) = self.check_name(master, &name)?;
+
         let (claim, y) = (
             Claim::without_permit(Suite::Milagro, &name.identity()),
             Challenge::of_one_pass(time, &u, &message),
@@ -291,14 +304,17 @@ impl Login<'_> {
             .verifier
             .open_with(&claim, Day::new(self.today()), u, y)
             .map_err(|_| Refusal::Unavailable)?;
+
         self.check_before_the_pin(device.identity, user.id, app, Flow::StockSign)?;
         let spent = self.count_try(master, attempt)?;
         let paired = spent.paired(master.verifier.finish_for(login, &v, &key));
+
         let (_, certificate) = self.judge(master, &paired, |who, _| {
             let admitted = who.enter(app, Flow::StockSign)?;
             admitted.note(What::Signed)?;
             admitted.certificate(&hash)
         })?;
+
         paired.settled();
         certificate.sign(self.settings)
     }
@@ -309,6 +325,7 @@ impl Login<'_> {
             .fleeting()
             .unpack(Label::QuickCode, &token.0, self.now)
             .ok_or(Refusal::Expired)?;
+
         self.as_user(user, |locked| {
             let who = locked.recognise(self.stock_master()?, identity)?;
             self.approval(sid, identity, None)?
@@ -318,12 +335,14 @@ impl Login<'_> {
         })
     }
 
-    /// Under a keyed hash of its ticket, and encrypted for that hash. Whoever knew the device's name could lock it.
+    /// Stores the login under a keyed hash of its ticket, and encrypted for that hash. Whoever knew the device's name
+    /// could lock the device.
     fn keep_stock_login(&self, ticket: &Hash, login: &StockLogin) -> Result<()> {
         let (key, user) = (self.fleeting(), login.device.user());
         let hash = key.tag(Label::Ticket, &[&ticket.to_string()]);
         let plain = json!(login).to_string();
         let content = hex::encode(key.seal(Label::StockLogin, &[&hash], plain.as_bytes()));
+
         self.as_user(user, |_| {
             self.store
                 .keep_stock_login(&hash, user, &content, (self.now, login.expires))
@@ -337,6 +356,7 @@ impl Login<'_> {
             let plain = key.open(Label::StockLogin, &[&hash], &hex::decode(content).ok()?)?;
             serde_json::from_slice::<StockLogin>(&plain).ok()
         };
+
         let login = self.store.take_stock_login(&hash)?.and_then(open);
         Ok(login
             .filter(|login| login.expires > self.now)

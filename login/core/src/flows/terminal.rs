@@ -25,6 +25,7 @@ impl Login<'_> {
     /// `/device_authorization` (sections 3.1 and 3.2).
     pub fn authorize_terminal(&self, app: &App, form: &Form) -> Result<Value> {
         Flow::Terminal.expect_at(app, self).or(Err(IS_OFF))?;
+
         let asked = [&["openid"], &form.words("scope")[..]].concat();
         let mut authorization = Authorization {
             client: app.id.clone(),
@@ -33,8 +34,10 @@ impl Login<'_> {
             ..self.asked_of_apis(app, form)?
         };
         authorization.offer = Some(self.offer_to(app, &authorization));
+
         let screen = Screen::of_terminal(authorization, self.address);
         let code = self.let_wait(&screen, &budgets::terminals(&self.network()), LIFE)?;
+
         Ok(json!({
             "device_code": self.device_code(&app.id, &self.hash_for_phone(&code), self.now + LIFE),
             "user_code": code.in_halves(),
@@ -65,15 +68,18 @@ impl Login<'_> {
             scopes: asked.scopes_at(&resource).to_vec(),
             resource,
         };
+
         let scopes = asked
             .scopes
             .iter()
             .filter(|scope| SCOPES.contains(&scope.as_str()) && *scope != "openid");
+
         let mut apis = offer.resources;
         apis.retain(|resource| asked.covers(resource));
         // The terminal can read its tokens for an API, and so the claims of that API's rules.
         let called = apis.iter().filter_map(|one| self.check_call(app, one).ok());
         let mut readable = called.chain([app]);
+
         Terminal {
             code: code.as_meant(),
             stays: offer.refresh_life.is_some(),
@@ -108,10 +114,12 @@ impl Login<'_> {
             .unpack_dated::<(String, String)>(Label::DeviceCode, code, Seconds::MIN)
             .filter(|(_, (client, _))| *client == app.id)
             .ok_or(OAuth::InvalidGrant.because("the device code is unknown"))?;
+
         if let Some(waiting) = self.store.waiting(&hash, self.now)? {
             self.heed_resource(&waiting, app, form)?;
             return Err(OAuth::AuthorizationPending.because("nobody has approved the code yet"));
         }
+
         let ended = match self.now < expires {
             true => OAuth::AccessDenied.because("the code was declined, or its approval has ended"),
             false => OAuth::ExpiredToken.because("the code has expired; ask for a new one"),
@@ -125,6 +133,7 @@ impl Login<'_> {
         let Some(mut screen) = Screen::in_row(waiting) else {
             return Ok(());
         };
+
         let wanted = screen
             .terminal
             .as_ref()
@@ -140,7 +149,8 @@ impl Login<'_> {
         }
     }
 
-    /// It names its row under our MAC. So the approval can make it again, and the database never holds it.
+    /// The device code names its row under our MAC. So the approval can derive it again, and the database never holds
+    /// it.
     fn device_code(&self, client: &str, hash: &str, expires: Seconds) -> Secret {
         let key = self.fleeting();
         Secret(key.pack(Label::DeviceCode, &(client, hash), expires))

@@ -32,6 +32,7 @@ impl Login<'_> {
                     .because("grant_type must be one of grant_types_supported"));
             }
         };
+
         issued.sign(self.settings)
     }
 
@@ -43,11 +44,13 @@ impl Login<'_> {
             (None, None) => return Err(OAuth::NoToken.because("no access token was sent")),
             (header, field) => header.xor(field).ok_or(DEAD_TOKEN)?,
         };
+
         let token = self.access_token(token)?.ok_or(DEAD_TOKEN)?;
         let app = self.settings.app(&token.authorization.client);
         let app = app.ok_or(DEAD_TOKEN)?;
         let user = self.check_entry(token.device, token.user, app, Flow::Code);
         let user = unless_refused(user)?.ok_or(DEAD_TOKEN)?;
+
         let asked = &token.authorization;
         let mut claims = app.claims(&user, asked.scopes_of_token());
         // A single claim needs no scope, but the application must be allowed the scope that has it.
@@ -57,6 +60,7 @@ impl Login<'_> {
                 claims[name] = value.clone();
             }
         }
+
         Ok(claims)
     }
 
@@ -71,6 +75,7 @@ impl Login<'_> {
             return Err(OAuth::UnsupportedTokenType
                 .because("a service's token cannot be revoked, and expires within minutes"));
         }
+
         let end = |_: &Locked<'_, '_>, grant: Grant| {
             self.store.end_grant(&grant.hash)?;
             let device = Some(grant.device);
@@ -107,6 +112,7 @@ impl Login<'_> {
                 }
                 checked => checked.and(Err(DEAD_CODE)),
             };
+
             let with_audience = |admitted| Ok((admitted, self.audience(locked, app, &code, form)?));
             match admitted.and_then(with_audience) {
                 Ok((admitted, api)) => admitted.tokens(code)?.for_audience(api, &[]).map(Ok),
@@ -140,11 +146,13 @@ impl Login<'_> {
             let Some(admitted) = unless_refused(admitted)? else {
                 return Ok(Err(DEAD_REFRESH));
             };
+
             // The refresh token stays good after this refusal, whose event must be committed.
             let api = match self.audience(locked, app, &chain, form) {
                 Err(error) if !error.is_failure() => return Ok(Err(error)),
                 api => api?,
             };
+
             let (hash, wanted) = (chain.hash.clone(), form.words("scope"));
             let Some(issued) = admitted.refreshed(chain, &wanted)? else {
                 self.store.end_grant(&hash)?;
@@ -162,6 +170,7 @@ fn check_binding(form: &Form, code: &Code) -> Result<()> {
         return Err(OAuth::OtherRedirect
             .because("redirect_uri does not match the one the code was issued for"));
     }
+
     let verifier = form.get("code_verifier");
     if verifier.is_some_and(|text| !(43..=128).contains(&text.len()))
         || verifier.map(|text| BASE64_URL_SAFE_NO_PAD.encode(base::sha256(text.as_bytes()).0))

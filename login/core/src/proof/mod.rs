@@ -1,4 +1,4 @@
-//! How a person shows who they are: by a try at the PIN with today's permit, or by the session that a right one began.
+//! How a person shows who they are: by a PIN attempt with today's permit, or by the session that a correct PIN began.
 
 mod permits;
 pub(crate) mod sessions;

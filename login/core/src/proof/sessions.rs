@@ -41,6 +41,7 @@ impl Login<'_> {
         let Some((user, session)) = self.session(browser)? else {
             return Ok(None);
         };
+
         let mut devices = self.devices(user.id)?;
         devices.retain(|device| device.state.is_kept());
         Ok(Some(Account {
@@ -69,6 +70,7 @@ impl Login<'_> {
                 ended => ended.map(Some),
             }
         };
+
         Ok(self.with_session(browser, end)?.ok_or(Refusal::SignedOut)?)
     }
 
@@ -125,6 +127,7 @@ impl Login<'_> {
         let Some(found) = self.awake_session(browser)? else {
             return Ok(None);
         };
+
         self.as_user(found.user, |locked| {
             let again = self.store.facts_for_a_session(&found)?;
             let Some((facts, session)) = again.filter(|(_, session)| self.is_awake(session)) else {
@@ -162,12 +165,14 @@ impl Login<'_> {
         let Some(cookie) = &browser.session else {
             return Ok(None);
         };
+
         if let Some(Session {
             user, sid, device, ..
         }) = self.store.session(&self.hash_of_cookie(cookie))?
         {
             return Ok(Some(Named { user, sid, device }));
         }
+
         let Some(Cookie { user, sid, .. }) = self.cookie_of(browser) else {
             return Ok(None);
         };
@@ -175,6 +180,7 @@ impl Login<'_> {
         if self.store.has_cookie(user, sid)? {
             return Ok(None);
         }
+
         let device = self.store.device_of_session(user, sid)?;
         Ok(device.map(|device| Named { user, sid, device }))
     }

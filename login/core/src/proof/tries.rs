@@ -1,8 +1,8 @@
-//! A try at a device's PIN. It is recorded as wrong before the pairing is computed, so neither a crash nor a race gives
-//! a free guess. A right one is always refunded, even if it then gets its owner nothing.
+//! An attempt at a device's PIN. It is recorded as wrong before the pairing is computed, so neither a crash nor a race
+//! gives a free guess. A correct one is always refunded, even if it then gets its owner nothing.
 //!
-//! If a login fails between its two commits, [`Login::make_refunds`] gives the try back later. That holds for a right
-//! PIN, and for one that was never tested, since nobody has learnt anything about it.
+//! If a login fails between its two commits, [`Login::make_refunds`] refunds the attempt later. That holds for a
+//! correct PIN, and for one that was never tested, since nobody has learnt anything about it.
 
 use base::Hash;
 use mpin::server::Login as Verdict;
@@ -24,7 +24,7 @@ pub(crate) const ANSWER_WITHIN: Seconds = 30;
 pub(crate) struct Try {
     pub(crate) device: DeviceId,
     pub(crate) user: UserId,
-    /// Unique to this try. It works once.
+    /// The challenge is unique to this attempt, and works once.
     pub(crate) challenge: Hash,
     pub(crate) expires: Seconds,
     pub(crate) proof: Proof,
@@ -32,7 +32,7 @@ pub(crate) struct Try {
     pub(crate) displaces: Option<UserId>,
 }
 
-/// What shows that a try is about this device's own PIN.
+/// What shows that an attempt is about this device's own PIN.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Proof {
     Checked,
@@ -41,15 +41,15 @@ pub(crate) enum Proof {
     NotNeeded,
 }
 
-/// A try that is recorded as wrong.
+/// An attempt that is recorded as wrong.
 pub(crate) struct Spent {
     attempt: Try,
-    /// The tries that the device has left after this one.
+    /// The attempts that the device has left after this one.
     left: u32,
     pledge: Pledge,
 }
 
-/// A try whose pairing has been computed.
+/// An attempt whose pairing has been computed.
 pub(crate) struct Paired {
     spent: Spent,
     verdict: Verdict,
@@ -79,14 +79,14 @@ impl Spent {
 }
 
 impl Paired {
-    /// The commit of [`Login::judge`] is durable, so no refund is owed.
+    /// Called once the commit of [`Login::judge`] is durable, so that no refund remains due.
     pub(crate) fn settled(mut self) {
         self.spent.pledge.release();
     }
 }
 
 impl Login<'_> {
-    /// Records the try as wrong.
+    /// Records the attempt as wrong.
     pub(crate) fn count_try(&self, master: &Master, attempt: Try) -> Result<Spent> {
         let refund = Refund {
             user: attempt.user,
@@ -94,7 +94,8 @@ impl Login<'_> {
             receipt: random(),
             is_unproven: attempt.proof == Proof::Missing,
         };
-        // The pledge comes before the commit, which may take effect although it fails.
+
+        // The refund guard comes before the commit, which may take effect although it fails.
         let mut pledge = None;
         let spent = self.as_user(attempt.user, |_| {
             let left = self.spend_try(master, &attempt, refund.receipt)?;
@@ -104,6 +105,7 @@ impl Login<'_> {
         if let (Err(Error::Refused(_)), Some(pledge)) = (&spent, &mut pledge) {
             pledge.release();
         }
+
         match spent {
             Err(Error::Refused(Refusal::ProofRequired)) => {
                 self.refuse(&attempt, Refusal::ProofRequired, What::ProofRequired)
@@ -116,7 +118,7 @@ impl Login<'_> {
         }
     }
 
-    /// Refuses a wrong PIN. For a right one, refunds the try and runs `reward` in one transaction.
+    /// Refuses a wrong PIN. For a correct one, refunds the attempt and runs `reward` in one transaction.
     pub(crate) fn judge<T>(
         &self,
         master: &Master,
@@ -127,12 +129,14 @@ impl Login<'_> {
         if *verdict == Verdict::BadPin {
             return self.refuse_wrong_pin(attempt, spent.left);
         }
+
         let rewarded = self.as_user_with(attempt.user, attempt.displaces, |locked| {
             let (who, mut finished) = self.welcome(locked, master, refund)?;
             let reward = reward(who, &mut finished)?;
             Ok((finished, reward))
         });
-        // The refund went with the rest. But the PIN was right, whatever has changed during the pairing.
+
+        // The refund was rolled back with the rest. But the PIN was correct, whatever has changed during the pairing.
         if let Err(error) = &rewarded
             && error.is_rolled_back_refusal()
         {
@@ -148,10 +152,11 @@ impl Login<'_> {
                 }
             })?;
         }
+
         rewarded
     }
 
-    /// Refuses before the pairing, so the answer is the same for every PIN and costs no try.
+    /// Refuses before the pairing, so the answer is the same for every PIN and costs no attempt.
     pub(crate) fn refuse<T>(&self, attempt: &Try, refusal: Refusal, what: What) -> Result<T> {
         self.as_user(attempt.user, |_| {
             self.store.answer_once(attempt.challenge, attempt.expires)?;
@@ -160,7 +165,7 @@ impl Login<'_> {
         Err(refusal.into())
     }
 
-    /// Gives back the tries of logins that failed between their commits.
+    /// Refunds the attempts of logins that failed between their commits.
     pub fn make_refunds(&self) -> Result<()> {
         self.store
             .each_refund(|refund| self.as_user(refund.user, |_| self.refund_late(refund)))
@@ -173,6 +178,7 @@ impl Login<'_> {
                 .facts_for_a_try(attempt.device, attempt.user, &lately, self.now)?;
         let (_, before) = self.check_facts(master, facts, attempt.user)?;
         self.store.answer_once(attempt.challenge, attempt.expires)?;
+
         if attempt.proof == Proof::Missing {
             if self.settings.require_proof
                 || before.proves
@@ -186,6 +192,7 @@ impl Login<'_> {
                 Some(receipt),
             )?;
         }
+
         let left = MOST_IN_A_ROW
             .saturating_sub(before.wrong_in_a_row)
             .min(left_lately)
@@ -201,6 +208,7 @@ impl Login<'_> {
             proves: before.proves || attempt.proof == Proof::Checked,
             ..before.clone()
         };
+
         self.store.change_device(&before, &after)?;
         self.store.spend(&lately, self.now, Some(receipt))?;
         Ok(left)
@@ -212,6 +220,7 @@ impl Login<'_> {
             left => (Refusal::WrongPin { left }, What::WrongPin),
         };
         let (user, device) = (attempt.user, Some(attempt.device));
+
         self.as_user(user, |_| {
             self.note(what, user, device, None)?;
             if attempt.proof == Proof::Missing && self.unproven_left(user)? == 0 {
@@ -219,15 +228,16 @@ impl Login<'_> {
             }
             Ok(())
         })?;
+
         Err(refusal.into())
     }
 
-    /// Gives the budgets their try back. Returns the device as it is to be saved.
+    /// Refunds the attempt to its quotas. Returns the device as it is to be saved.
     fn refund(&self, refund: &Refund, before: &Device) -> Result<Device> {
         self.refund_budgets(refund)?;
         Ok(Device {
             wrong_in_a_row: 0,
-            // This very try may have locked it. Any other end stays.
+            // This very attempt may have locked the device. Any other state stays.
             state: match before.state {
                 State::Locked => State::Active,
                 state => state,
@@ -236,15 +246,17 @@ impl Login<'_> {
         })
     }
 
-    /// Takes back this try alone, since others may have followed it. It does nothing if the try is not recorded.
+    /// Refunds this attempt alone, since others may have followed it. Does nothing if the attempt is not recorded.
     fn refund_late(&self, refund: &Refund) -> Result<()> {
         let lately = budgets::tries(refund.device);
         let later = self.store.spent_after(&lately, refund.receipt)?;
         let Some((later, before)) = later.zip(self.store.device(refund.device)?) else {
             return Ok(());
         };
+
         self.refund_budgets(refund)?;
-        // The wrong PINs in a row are the last tries. A login since then has ended the row of this one.
+        // The wrong PINs in a row are the latest attempts. If there was a login since, this attempt is no longer among
+        // them.
         let wrong_in_a_row = before.wrong_in_a_row - u32::from(later < before.wrong_in_a_row);
         let has_tries = wrong_in_a_row < MOST_IN_A_ROW && self.can_afford(&[lately])?;
         let after = Device {
@@ -255,6 +267,7 @@ impl Login<'_> {
             },
             ..before.clone()
         };
+
         self.store.change_device(&before, &after)
     }
 
@@ -269,7 +282,7 @@ impl Login<'_> {
         }
     }
 
-    /// Refunds the try, records the login and collects the news. A first login completes the enrolment.
+    /// Refunds the attempt, records the login and collects the notices. A first login completes the enrolment.
     fn welcome<'tx, 's>(
         &self,
         locked: &'tx Locked<'_, 's>,
@@ -290,7 +303,7 @@ impl Login<'_> {
             finished.devices_changed = true;
         }
 
-        // A first login may have written news since they were counted.
+        // A first login may have written notices since they were counted.
         if has_news || device.last_login.is_none() {
             let news = self.store.take_news(device.identity)?;
             if !news.is_empty() {
@@ -301,8 +314,9 @@ impl Login<'_> {
         }
 
         finished.accepted.name.clone_from(&user.name);
-        // The count includes this try.
+        // The count includes this attempt.
         finished.accepted.wrong = before.wrong_in_a_row.saturating_sub(1);
+
         let after = Device {
             last_login: Some(self.now),
             ..device.clone()

@@ -112,6 +112,7 @@ impl Login<'_> {
         let (registry, new) = (&before.registry, &after.registry.apps);
         // A command names what it changes, so it undoes nothing unseen.
         let named = || Registry::of(registry.apps.clone()).differences(new, &registry.apps);
+
         let mut user = None;
         let (way, differences) = match change {
             AppChange::Command(_) => ("command", named()),
@@ -127,6 +128,7 @@ impl Login<'_> {
                 ("start", registry.differences(new, &before.base()))
             }
         };
+
         for difference in &differences {
             let what = match difference.action {
                 Action::Add => What::AppAdded,
@@ -140,6 +142,7 @@ impl Login<'_> {
                 ..Note::of(what)
             })?;
         }
+
         Ok(differences)
     }
 }
@@ -165,6 +168,7 @@ impl Registry {
                 _ => Action::Change,
             };
             let is_back = self.has_overruled(&id, new) || self.has_replaced_secret_of(new);
+
             let describe_key = |key: &String| {
                 let [old, new, base] = [old, new, base].map(|table| table?.get(key));
                 let values = self
@@ -177,6 +181,7 @@ impl Registry {
                     Some(_) if key == SECRET => json!(SHOWN_SECRET.1),
                     value => value.unwrap_or(&usual[key]).clone(),
                 };
+
                 (key != "id" && old != new).then(|| KeyDifference {
                     key: if key == SECRET { SHOWN_SECRET.0 } else { key }.to_owned(),
                     old: shown(old),
@@ -184,6 +189,7 @@ impl Registry {
                     undoes: action == Action::Change && (base != old || is_back),
                 })
             };
+
             let names = BTreeSet::from_iter(old.into_iter().chain(new).flat_map(Table::keys));
             let keys = Vec::from_iter(names.into_iter().filter_map(describe_key));
             let undoes = match action {
@@ -197,6 +203,7 @@ impl Registry {
                 undoes,
             }
         };
+
         changed(&self.apps, wanted)
             .into_iter()
             .map(describe)
@@ -205,7 +212,8 @@ impl Registry {
 }
 
 impl Difference {
-    /// For an event. The help desk reads events too, and the query of an address may have a token.
+    /// The difference as an event's detail. Queries are cut from addresses, because they may have a token and the help
+    /// desk reads events too.
     fn detail(&self, way: &str) -> String {
         let keys = self.keys.iter().map(|key| self.line(key, without_queries));
         format!("{way}{}: {}", self.mark(), Vec::from_iter(keys).join("; "))
@@ -218,6 +226,7 @@ impl Difference {
             new,
             undoes,
         } = difference;
+
         let [old, new] = [old, new].map(|value| match value {
             Value::Null => "not set".to_owned(),
             _ if key == SHOWN_SECRET.0 => "set".to_owned(),
@@ -229,6 +238,7 @@ impl Difference {
             Action::Change if key == SHOWN_SECRET.0 && old == new => "replaced".to_owned(),
             Action::Change => format!("{old} -> {new}"),
         };
+
         visible(&format!(
             "{key}: {values}{}",
             if *undoes { UNDOES } else { "" }

@@ -37,6 +37,7 @@ impl Store<'_> {
             )?,
             None => self.select("WHERE name LIKE 'address:%'", &[])?,
         };
+
         let read = |row: SiteValue| row.read().map(|given: GivenAddress| (given.user, given));
         rows.into_iter().map(read).collect()
     }
@@ -60,7 +61,7 @@ impl Store<'_> {
         self.put_site_value(&tenures_row(member), tenures)
     }
 
-    /// For a few members, and at least one.
+    /// Ends the tenures of a few members. `members` must not be empty.
     pub(crate) fn end_tenures(&self, members: &[UserId]) -> Result<()> {
         let names = Vec::from_iter(members.iter().copied().map(tenures_row));
         let values = Vec::from_iter(names.iter().map(|name| name as &dyn ToColumn));

@@ -17,15 +17,15 @@ use crate::records::SiteValue;
 use crate::settings::Settings;
 use crate::{Result, Seconds};
 
-/// What matters only to running verifiers.
+/// The tables that matter only to running verifiers.
 const FLEETING: [&str; 5] = ["answered", "pending", "errand", "verifier", "lease"];
 /// Rows in one `INSERT`.
 const ROWS_AT_ONCE: usize = 64;
 
-/// Who vouches for the rows of a backup.
+/// Why the rows of a backup are trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// Their MACs. A backup of version 1 has none, and the operator who names it vouches for it.
+    /// The rows' MACs are checked. A backup of version 1 has none, and the operator who names it attests to it.
     Macs,
     Operator,
 }
@@ -42,7 +42,7 @@ pub struct Restored {
 impl Database {
     /// Checks a copy of `backup`, and puts it in place. Until the very end, a failure or a kill changes nothing.
     ///
-    /// The copy gets a new key for its MACs. Once every guard has changed too, the old key is worth nothing.
+    /// The copy gets a new key for its MACs. Once every wrapping key has changed too, the old key is worth nothing.
     pub fn restore(
         place: Place<'_>,
         backup: &Path,
@@ -54,12 +54,14 @@ impl Database {
         File::open(backup).map_err(at(backup))?;
         // The backup may be `login.db` itself.
         home.set_foreign_log_aside()?;
+
         let (version, scratch) = {
             // A snapshot may have caught a commit halfway, which SQLite then has to roll back.
             let source = Self::in_file(backup)?;
             let source = source.unwatched()?;
             (source.examine_file()?, source.vacuum_into(&home)?)
         };
+
         let copy = Self::in_scratch(&scratch)?;
         let mut store = copy.unwatched()?;
         let verified = version > 1 && trust == Trust::Macs;
@@ -69,6 +71,7 @@ impl Database {
             store.check_rows()?;
             store.key = Arc::new(RowKey::new());
         }
+
         let alarm = Self::open_alarm(&home, settings);
         store.exclusively(|| {
             store.overtake(home.floor())?;
@@ -84,9 +87,10 @@ impl Database {
         if let Some(server) = place.server {
             Self::make_cluster(&home, server, |empty| store.copy_to(empty))?;
         }
+
         let replaced = home.set_aside()?;
         if place.server.is_some() {
-            // Its tries are stale from now on.
+            // The PIN attempts in `login.db` are stale from now on.
             home.remove_the_file()?;
         } else {
             home.install(scratch)?;
@@ -94,6 +98,7 @@ impl Database {
         }
         // This fails for a damaged database, whose log then stays beside it.
         let _ = replaced.as_deref().map(Self::fold_log);
+
         Ok(Restored {
             users,
             verified,
@@ -127,18 +132,21 @@ impl Store<'_> {
             true => self.export(home)?,
             false => self.vacuum_into(home)?,
         };
+
         let copy = Database::in_scratch(&scratch)?;
         let mut copy = copy.unwatched()?;
         copy.examine_file()?;
         copy.unlock(settings)?;
         copy.check_rows()?;
+
         copy.exclusively(|| {
             copy.forget_what_is_fleeting()?;
-            // A letter's id and the signing key give its invitation's code. A restore ends all invitations anyway.
+            // An email's id and the signing key give its invitation's code. A restore ends all invitations anyway.
             copy.run("DELETE FROM outbox WHERE device IS NULL", &[])?;
             // Lower than every anchor, so that a start knows it for a backup wherever it is put.
             copy.run("UPDATE meta SET generation = 0", &[])
         })?;
+
         let file = File::open(&scratch).map_err(at(&scratch))?;
         let length = file.metadata().map_err(at(&scratch))?.len();
         Ok((file, length))
@@ -159,6 +167,7 @@ impl Store<'_> {
         let scratch = home.scratch()?;
         let file = Database::in_scratch(&scratch)?;
         let empty = file.unwatched()?;
+
         self.transaction(Access::Snapshot, End::Commit, || {
             empty.exclusively(|| {
                 empty.create_file()?;
@@ -168,13 +177,14 @@ impl Store<'_> {
         Ok(scratch)
     }
 
-    /// Part of a transaction of `empty`, which has only its row of `meta`.
+    /// Copies the lasting tables into `empty`, which must be in a transaction and have only its row of `meta`.
     fn copy_to(&self, empty: &Store<'_>) -> Result<()> {
         empty.run("DELETE FROM meta", &[])?;
         for (table, columns) in schema::tables()? {
             if FLEETING.contains(&table.as_str()) {
                 continue;
             }
+
             let (names, width) = (columns.join(", "), columns.len());
             let insert = |values: Vec<sql::Value>| {
                 let rows = (1..values.len() + 1).step_by(width);
@@ -187,6 +197,7 @@ impl Store<'_> {
                     ),
                 }
             };
+
             let order = if table == "event" {
                 "ORDER BY rowid"
             } else {
@@ -203,6 +214,7 @@ impl Store<'_> {
             })?;
             insert(values)?;
         }
+
         Ok(())
     }
 

@@ -24,6 +24,7 @@ impl Store<'_> {
     pub(super) fn examine_cluster(&self) -> Result<()> {
         let tables = super::schema::tables()?;
         let names = Vec::from_iter(tables.iter().map(|(name, _)| name.as_str())).join(" ");
+
         let find = || {
             let sql = "SELECT pg_catalog.current_schemas(true)::pg_catalog.text";
             let path: String = self.value(sql, &[])?;
@@ -35,6 +36,7 @@ impl Store<'_> {
             };
             self.rows(include_str!("catalogue.sql"), &[&names, &path], read)
         };
+
         let found = self.sql.transaction(Access::Snapshot, End::Commit, find);
         let foreign = found?.pop();
         self.database
@@ -50,6 +52,7 @@ impl Store<'_> {
                    UNION SELECT rolconnlimit, 'the CONNECTION LIMIT of the role' FROM pg_roles WHERE rolname = session_user
                    UNION SELECT datconnlimit, 'the CONNECTION LIMIT of the database' FROM pg_database WHERE datname = current_database()
                    ) limits (most, set_by) WHERE most >= 0 ORDER BY most LIMIT 1";
+
         let read = |row: &[sql::Value]| {
             Ok(ConnectionLimit {
                 most: column(row, 0)?,

@@ -1,4 +1,4 @@
-//! Makes and opens the database in PostgreSQL, which several verifiers share.
+//! Creates and opens the database in PostgreSQL, which several verifiers share.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ pub struct Durability {
     pub fsync: bool,
     /// Whether a commit waits for a standby.
     pub synchronous: bool,
-    /// How many are connected.
+    /// How many standbys are connected.
     pub standbys: u32,
     /// An earlier verifier does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,14 +63,17 @@ impl Database {
                 Err(error) => return Err(error),
             }
         }
+
         if found == Found::AsItWasLeft && home.anchored().is_none() {
             found = Found::WithoutAnchor;
         }
+
         home.drop_anchor(home.floor())?;
         database.home = Some(Arc::new(home));
         if database.catch_up(settings)? {
             found = Found::OlderCopy;
         }
+
         let store = database.store(settings)?;
         store.check_rows()?;
         store.leave_mark()?;
@@ -78,7 +81,7 @@ impl Database {
         Ok((database, found))
     }
 
-    /// Makes the tables and lets `fill` fill them, all in one transaction. It never replaces any.
+    /// Creates the tables and lets `fill` fill them, all in one transaction. It never replaces any.
     pub(super) fn make_cluster(
         home: &Home,
         server: &Server,
@@ -93,6 +96,7 @@ impl Database {
                     remedy: "stop all verifiers, rename it (ALTER DATABASE ... RENAME TO ...), and create an empty one in its place",
                 });
             }
+
             store.sql.script(include_str!("schema_postgres.sql"))?;
             store.begin_meta()?;
             store.upgrade_cluster()?;
@@ -100,16 +104,18 @@ impl Database {
             store.leap(home.floor())?;
             store.generation()
         })?;
+
         home.drop_anchor(generation)
     }
 
-    /// Brings the tables to today's version. If the database has gone back, treats it as restored, and returns `true`. Of
-    /// several verifiers that notice, only the first does.
+    /// Brings the tables to today's version. If the database was rolled back, treats it as restored, and returns
+    /// `true`. Of several verifiers that notice, only the first does.
     pub(super) fn catch_up(&self, settings: &Settings) -> Result<bool> {
         let anchored = self.home().generation();
         let mut store = self.unwatched()?;
         let head = store.cluster_head()?;
         store.enter(head, settings)?;
+
         let caught_up = store.upgrade_cluster().and_then(|()| {
             if !store.has_gone_back(anchored)? {
                 return Ok(false);
@@ -122,6 +128,7 @@ impl Database {
                 store.leap(anchored).map(|()| true)
             })
         });
+
         // The refusal says that a new era has begun meanwhile.
         let was_older = unless_refused(caught_up)?.unwrap_or(false);
         if was_older {
@@ -162,6 +169,7 @@ impl Store<'_> {
             era!(),
             ", generation, epoch, needs, pg_is_in_recovery()::integer FROM meta"
         );
+
         let asked = Instant::now();
         let mut rows = self.rows(sql, &[], |row| Ok(row.to_vec()))?;
         let row = rows.pop().ok_or_else(no_meta)?;
@@ -199,11 +207,13 @@ impl Store<'_> {
                 remedy: "upgrade this machine too",
             });
         }
+
         if column(row, 5)? {
             return Err(Error::Broken(
                 "the database's server is a standby".to_owned(),
             ));
         }
+
         let hash = base::sha256(era.as_bytes()).0;
         self.era.replace(era);
         Ok(Head {
@@ -241,6 +251,7 @@ impl Store<'_> {
         let sql = "SELECT (current_setting('fsync') = 'on')::integer, (current_setting('synchronous_standby_names') != '')::integer,
                    (SELECT count(*) FROM pg_stat_replication)";
         let connection_limit = self.connection_limit()?;
+
         let read = |row: &[sql::Value]| {
             Ok(Durability {
                 connection_limit: connection_limit.clone(),
@@ -263,6 +274,7 @@ impl Store<'_> {
                 remedy: "create it with ENCODING 'UTF8' TEMPLATE template0",
             });
         }
+
         // A schema with the role's name comes first in the search path as soon as it exists.
         let sql = "SELECT (count(*) > 0)::integer FROM pg_tables WHERE schemaname = ANY (current_schemas(false)) AND tablename = 'meta'";
         self.value(sql, &[])

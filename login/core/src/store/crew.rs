@@ -88,6 +88,7 @@ impl Store<'_> {
         let last = earlier
             .map(|one| now.min(one.seen_at.saturating_add(SILENT_FOR)))
             .max();
+
         let known = self.site_value(UNNOTED)?.unwrap_or(0);
         match last.filter(|last| *last > known) {
             Some(last) => self.put_site_value(UNNOTED, &last).map(|()| last),
@@ -109,6 +110,7 @@ impl Store<'_> {
         let expires = now + LEASE_LIFE;
         // A lease that ends much later is from before the clock was set back.
         let far = expires + LEASE_LIFE;
+
         self.changes(
             sql,
             &[

@@ -23,7 +23,7 @@ use crate::{Error, Result, Seconds, random};
 pub struct Place<'a> {
     /// The state directory.
     pub directory: &'a Path,
-    /// Without one, it is `login.db` in that directory.
+    /// The PostgreSQL server. Without one, the database is `login.db` in the state directory.
     pub server: Option<&'a sql::Server>,
 }
 
@@ -51,7 +51,7 @@ pub enum Found {
     OlderCopy,
 }
 
-/// Any number of threads can decide with it at once.
+/// The open database of the login service. Any number of threads can use it at once.
 pub struct Database {
     pub(super) sql: sql::Database,
     /// `None` for a copy that is being made or examined. Closing its files drops this process's locks on `login.db`, so
@@ -61,7 +61,7 @@ pub struct Database {
     key: Mutex<(Era, Arc<RowKey>)>,
     /// The rows of `login.db` have a new key, whose commit this process still waits for.
     is_renewing: AtomicBool,
-    /// The last era of PostgreSQL in which it was found not to have gone back.
+    /// The last era of PostgreSQL in which the database was found not to have been rolled back.
     vetted: Mutex<Option<Era>>,
     /// A row was forged, so the next check reads them all.
     pub(super) doubted: AtomicBool,
@@ -73,7 +73,7 @@ pub struct Database {
 }
 
 impl Database {
-    /// It makes one only if neither the directory nor the caller knows of a past.
+    /// Opens the database. It is created only if neither the directory nor the caller knows of an earlier one.
     pub fn open(
         place: Place<'_>,
         settings: &Settings,
@@ -85,11 +85,12 @@ impl Database {
             None => Self::open_file(home, settings, now, past),
             Some(server) => Self::open_cluster(home, server, settings, past),
         }?;
+
         database.refunds = Arc::new(Refunds::kept_in(place.directory));
         Ok((database, found))
     }
 
-    /// Makes a database without users. It never replaces one.
+    /// Creates a database without users. It never replaces one.
     pub fn begin_anew(place: Place<'_>, settings: &Settings) -> Result<()> {
         let home = Home::enter(place.directory)?;
         match place.server {
@@ -103,7 +104,7 @@ impl Database {
         anchored_in(directory).is_some_and(|anchor| anchor.generation > 0)
     }
 
-    /// Whether a verifier has kept the site's applications in this directory.
+    /// Whether a verifier has stored the registered applications in this directory.
     pub fn knows_apps(directory: &Path) -> bool {
         directory.join(APPLICATIONS).exists()
     }
@@ -129,6 +130,7 @@ impl Database {
         if self.doubted.load(Ordering::Relaxed) {
             store.check_rows()?;
         }
+
         match self.is_shared() {
             true => store.leave_mark()?,
             false => store.run("UPDATE meta SET generation = generation", &[])?,
@@ -136,7 +138,7 @@ impl Database {
         Ok(was_older)
     }
 
-    /// Leaves `login.db` whole without its log.
+    /// Moves the write-ahead log into `login.db`, so that the file is complete without it.
     pub fn empty_log(&self) -> Result<()> {
         match &self.sql {
             sql::Database::Sqlite(sqlite) => Ok(sqlite.empty_log()?),
@@ -144,13 +146,14 @@ impl Database {
         }
     }
 
-    /// For a decision. It fails unless this is still the database that was opened, since tries written to another would be
-    /// lost.
+    /// The store for one decision. This fails unless the database is still the one that was opened, since PIN attempts
+    /// written to another would be lost.
     pub(crate) fn store(&self, settings: &Settings) -> Result<Store<'_>> {
         let home = self.home();
         if !self.is_shared() && !home.holds_the_file() {
             return Err(home.replaced());
         }
+
         // First, because a commit raises the anchor after the database.
         let anchored = home.generation();
         let mut store = self.unwatched()?;
@@ -159,12 +162,14 @@ impl Database {
             true => store.recent_head(era, anchored)?,
             false => store.file_head(era)?,
         };
+
         if head.generation < anchored {
             return Err(match self.is_shared() {
                 true => gone_back(),
                 false => home.replaced(),
             });
         }
+
         store.enter(head, settings)?;
         if self.is_shared() && *lock(&self.vetted) != Some(head.era) {
             if store.has_gone_back(anchored)? {
@@ -172,10 +177,11 @@ impl Database {
             }
             *lock(&self.vetted) = Some(head.era);
         }
+
         Ok(store)
     }
 
-    /// It has a fresh key until [`Store::unlock`].
+    /// The database has a fresh row key until [`Store::unlock`].
     pub(super) fn over(sql: sql::Database) -> Self {
         Self {
             sql,
@@ -231,13 +237,15 @@ impl Store<'_> {
         self.exclusively(|| self.wrap_key(settings))
     }
 
-    /// Seals all rows under a new key, in one transaction. A new era begins, so no decision with the old key can write.
+    /// Computes all rows' MACs under a new key, in one transaction. A new era begins, so no decision with the old key
+    /// can write.
     fn renew_key(&mut self, settings: &Settings) -> Result<()> {
         let database = self.database;
         let key = Arc::new(RowKey::new());
+
         let sealed = self.exclusively(|| {
             self.check_rows()?;
-            // Their hashes were made with the old signing key.
+            // The hashes of codes and sessions were made with the old signing key.
             self.end_codes_and_sessions()?;
             if self.is_shared() {
                 self.begin_era()?;
@@ -247,6 +255,7 @@ impl Store<'_> {
             database.is_renewing.store(true, Ordering::SeqCst);
             Ok(())
         });
+
         let era = Era(random());
         if sealed.is_ok() && !self.is_shared() {
             *lock(&database.key) = (era, key);
@@ -272,16 +281,19 @@ impl Store<'_> {
         !self.is_shared() && self.head.is_some_and(is_outdated)
     }
 
-    /// In a new era it may be another database, with another key.
+    /// Sets the decision's head. In a new era this may be another database, so the schema and the row key are read
+    /// again.
     pub(super) fn enter(&mut self, head: Head, settings: &Settings) -> Result<()> {
         let (era, key) = lock(&self.database.key).clone();
         self.key = key;
+
         let may_differ = era != head.era || self.database.is_foreign.load(Ordering::Relaxed);
         if self.is_shared() && may_differ {
             self.examine_cluster()?;
             self.key = Arc::new(self.read_key(settings)?);
             *lock(&self.database.key) = (head.era, Arc::clone(&self.key));
         }
+
         self.epoch.set(head.epoch);
         self.head = Some(head);
         Ok(())
@@ -297,7 +309,7 @@ impl Store<'_> {
         self.wrap(&self.key, settings)
     }
 
-    /// Vouches for every row as it stands, and makes `key` the database's key.
+    /// Gives every row a new MAC without checking the old one, and makes `key` the database's key.
     pub(super) fn seal_under(&self, key: &RowKey, settings: &Settings) -> Result<()> {
         self.seal_rows(key)?;
         self.wrap(key, settings)

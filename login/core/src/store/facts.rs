@@ -74,7 +74,7 @@ impl Store<'_> {
         Ok((facts, column(&rest, 0)?))
     }
 
-    /// Also returns what is left of the budget `tries`.
+    /// Also returns what is left of the quota `attempts`.
     pub(crate) fn facts_for_a_try(
         &self,
         device: DeviceId,
@@ -90,7 +90,7 @@ impl Store<'_> {
         Ok((facts, tries.most.saturating_sub(column(&rest, 0)?)))
     }
 
-    /// Counts sessions, open codes and today's logins. Also returns whether the device has news.
+    /// Counts sessions, open codes and today's logins. Also returns whether the device has notices.
     pub(crate) fn facts_for_a_right_pin(
         &self,
         device: DeviceId,
@@ -147,6 +147,7 @@ impl Store<'_> {
         );
         let mut tables = "LEFT JOIN code c ON c.hash = ?5".to_owned();
         let mut values: Vec<&dyn ToColumn> = vec![&kind, &midnight, &found.hash];
+
         if what == What::TokenRefreshed {
             columns += ", e.rowid, e.detail";
             tables += &format!(
@@ -156,6 +157,7 @@ impl Store<'_> {
             values.push(&found.authorization.client);
             values.push(&address);
         }
+
         let (facts, mut rest) = self.join(found.device, found.user, &columns, &tables, &values)?;
 
         let grant = self.take_joined::<Grant>(&mut rest, &found.hash)?;

@@ -1,4 +1,4 @@
-//! Makes, upgrades and opens `login.db`.
+//! Creates, upgrades and opens `login.db`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,6 +28,7 @@ impl Database {
             what: format!("{} {what}", path.display()),
             remedy,
         };
+
         let is_new = home.is_new(past);
         if is_new {
             Self::make_file(&home, settings)?;
@@ -38,10 +39,12 @@ impl Database {
                 "put a backup in its place with `dta restore FILE`, or begin without users with `dta login new-database`",
             ));
         }
+
         home.set_foreign_log_aside()?;
         let mut database = Self::in_file(&path)?;
         let mut store = database.unwatched()?;
         let (version, anchored) = (store.examine_file()?, home.anchored());
+
         let found = if version > 1 {
             store.unlock(settings)?;
             match anchored {
@@ -69,6 +72,7 @@ impl Database {
                 "somebody may have forged it; if it is your own backup, vouch for it with `dta restore FILE`",
             ));
         };
+
         store.exclusively(|| {
             store.upgrade(version, settings, now)?;
             if version == 1 {
@@ -84,10 +88,12 @@ impl Database {
         })?;
         home.drop_anchor(store.generation()?)?;
         drop(store);
+
         if version == 1 {
-            // It left deleted rows in its free pages.
+            // Version 1 left deleted rows in its free pages.
             database.sqlite().execute_standalone("VACUUM")?;
         }
+
         home.watch_the_file()?;
         let home = Arc::new(home);
         database.home = Some(Arc::clone(&home));
@@ -103,6 +109,7 @@ impl Database {
                 remedy: "if you are sure that everybody should enrol again, move it away first, with login.db-wal",
             });
         }
+
         let scratch = home.scratch()?;
         let database = Self::in_scratch(&scratch)?;
         let store = database.unwatched()?;
@@ -111,6 +118,7 @@ impl Database {
             store.overtake(home.floor())?;
             store.wrap_key(settings)
         })?;
+
         home.install(scratch)?;
         home.drop_anchor(home.floor() + 1)
     }
@@ -124,12 +132,12 @@ impl Database {
         Ok(database)
     }
 
-    /// In the journal mode that the file has.
+    /// Opens the file in the journal mode that it has.
     pub(super) fn in_file(path: &Path) -> Result<Self> {
         Ok(Self::over(sql::Database::Sqlite(Sqlite::open(path)?)))
     }
 
-    /// Makes a database that a killed verifier has left whole without its log.
+    /// Merges the write-ahead log that a killed verifier has left into its database.
     pub(super) fn fold_log(path: &Path) -> Result<()> {
         Ok(Sqlite::open(path)?.execute_standalone("PRAGMA journal_mode = DELETE")?)
     }
@@ -155,6 +163,7 @@ impl Store<'_> {
             }
             home.schema.store(changes, Ordering::Relaxed);
         }
+
         let read = |row: &[sql::Value]| {
             Ok(Head {
                 now: base::time::unix_seconds().cast_signed(),

@@ -12,7 +12,7 @@ use crate::{Refusal, Result, Seconds};
 #[derive(Clone, Copy)]
 pub(crate) enum Codes<'a> {
     One(&'a SingleUse),
-    /// Of a few users, and at least one.
+    /// The codes of a few users. The list must not be empty.
     Of(&'a [UserId]),
     MadeBy(UserId, &'a Maker),
     /// The enrolments of a few users, at whatever step.
@@ -33,7 +33,7 @@ pub(crate) enum Sessions<'a> {
     On(UserId, DeviceId),
     /// The sessions of a device's browser that began before this time. Screens and terminals that it approved stay.
     InBrowser(UserId, DeviceId, Seconds),
-    /// Of a few users, and at least one.
+    /// The sessions of a few users. The list must not be empty.
     Of(&'a [UserId]),
     BegunUntil(Seconds),
 }
@@ -47,7 +47,7 @@ impl Store<'_> {
         self.all_with("user", &user)
     }
 
-    /// What members of the help desk have made, or these. It reads the whole table.
+    /// The codes that members of the help desk have issued, or `only` these members. This reads the whole table.
     pub(crate) fn single_uses_by_members(&self, only: Option<&[UserId]>) -> Result<Vec<SingleUse>> {
         let id = match only {
             Some([id]) => id.to_string(),
@@ -63,14 +63,14 @@ impl Store<'_> {
         self.one_with("device", &device)
     }
 
-    /// In one statement, so only a few at a time.
+    /// Saves the codes in one statement, so pass only a few at a time.
     pub(crate) fn save_single_uses(&self, codes: &[Minted<SingleUse>]) -> Result<()> {
         codes.iter().for_each(|code| self.expect_lock(code.user));
         self.put_all(codes.iter().map(|code| &**code))
     }
 
-    /// Records that `device` has begun to enrol by this code. It refuses if the code has just ended with its maker, who
-    /// does not need this user's lock for that.
+    /// Records that `device` has begun to enrol by this code. Refuses if the code has just ended along with its
+    /// inviter's right, which can happen without this user's lock.
     pub(crate) fn count_claim(&self, code: &SingleUse, device: DeviceId) -> Result<()> {
         self.expect_lock(code.user);
         let claimed = SingleUse {
@@ -78,6 +78,7 @@ impl Store<'_> {
             attempts: code.attempts + 1,
             ..code.clone()
         };
+
         let is_there = self.swap(code, &claimed)?;
         is_there.then_some(()).ok_or(Refusal::UnknownCode.into())
     }
@@ -86,6 +87,7 @@ impl Store<'_> {
         let end = |filter: &str, values: Values<'_>| {
             self.run(&format!("DELETE FROM invitation WHERE {filter}"), values)
         };
+
         match which {
             Codes::One(code) => end("hash = ?1", &[&code.hash]),
             Codes::Of(users) => {
@@ -150,13 +152,13 @@ impl Store<'_> {
         Ok(self.value::<u32>(sql, &[&user, &sid])? > 0)
     }
 
-    /// Before a session gets a new cookie. What came of it stays.
+    /// Deletes a session's row before the session gets a new cookie. Its codes and tokens stay.
     pub(crate) fn drop_cookie(&self, user: UserId, sid: SessionId) -> Result<()> {
         let sql = "DELETE FROM session WHERE user = ?1 AND sid = ?2";
         self.run(sql, &[&user, &sid])
     }
 
-    /// The user's sessions that must go if one more is to be among the `most`. Those that were used last stay.
+    /// The user's sessions that must go if one more is to fit within `limit`. Those that were used last stay.
     pub(crate) fn surplus_sessions(
         &self,
         user: UserId,
@@ -197,6 +199,7 @@ impl Store<'_> {
                 Sessions::InBrowser(..) => "AND offline IS NULL",
                 _ => "",
             };
+
             [
                 format!("DELETE FROM code WHERE {theirs} {unless_offline}"),
                 format!("UPDATE visit SET due = 0 WHERE {theirs} AND due IS NULL"),
@@ -205,6 +208,7 @@ impl Store<'_> {
             .iter()
             .try_for_each(|sql| self.run(sql, values))
         };
+
         self.atomically(|| match which {
             Sessions::One(user, sid) => end("user = ?1", "sid = ?2", &[&user, &sid]),
             Sessions::On(user, device) => end("user = ?1", "device = ?2", &[&user, &device]),
@@ -233,7 +237,7 @@ impl Store<'_> {
         self.one_with("token_hash", &hash)
     }
 
-    /// Keeps at most `most` of the user's grants at this stage, code or token. The oldest makes room.
+    /// Keeps at most `limit` of the user's grants at this stage, code or token. The oldest makes room.
     pub(crate) fn save_grant(
         &self,
         grant: &Minted<Grant>,
@@ -289,7 +293,7 @@ impl Store<'_> {
         self.run("DELETE FROM code WHERE hash = ?1", &[&hash])
     }
 
-    /// That release bound no grant to an offer, and let each chain last its whole `life`.
+    /// Release 0.4.0 gave no grant a ceiling, and let each chain last its whole `lifetime`.
     #[cfg(test)]
     pub(crate) fn write_grants_as_0_4_0(&self, life: Seconds) {
         for mut grant in self.select::<Grant>("", &[]).unwrap() {

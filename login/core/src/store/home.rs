@@ -27,7 +27,7 @@ pub(super) struct Home {
     directory: PathBuf,
     /// The open directory, which is also the lock.
     lock: File,
-    /// With its file, once that has been written anew.
+    /// The anchor, with its open file once that has been written anew.
     anchor: Mutex<(Anchor, Option<File>)>,
     watched: Option<Mutex<Watched>>,
     /// SQLite's count of changes to the schema, when it was last examined.
@@ -36,7 +36,7 @@ pub(super) struct Home {
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Anchor {
-    /// A database with a lower one was put back.
+    /// A database with a lower generation is an older copy.
     pub(super) generation: i64,
     /// The generation that `login.db` has without its log. A log must never be replayed over a lower one.
     checkpointed: i64,
@@ -51,19 +51,21 @@ struct Watched {
 }
 
 impl Home {
-    /// Only one process can be at home at a time.
+    /// Opens and locks the directory. Only one process can have it at a time.
     pub(super) fn enter(directory: &Path) -> Result<Self> {
         let lock = File::open(directory).map_err(at(directory))?;
         lock.try_lock().map_err(|_| Error::Unusable {
             what: format!("another verifier has its state in {}", directory.display()),
             remedy: "stop it first: systemctl stop dta-verifier@NAME",
         })?;
+
         for entry in fs::read_dir(directory).map_err(at(directory))?.flatten() {
             // Left by a process that was killed during a backup or a restore.
             if entry.file_name().to_string_lossy().starts_with(SCRATCH) {
                 fs::remove_file(entry.path()).map_err(at(&entry.path()))?;
             }
         }
+
         Ok(Self {
             directory: directory.to_owned(),
             lock,
@@ -98,11 +100,13 @@ impl Home {
         if self.is_empty() {
             return Ok(None);
         }
+
         let name = self.free_name();
         for ending in ENDINGS {
             let [from, to] = [DATABASE, &name].map(|name| self.path(&format!("{name}{ending}")));
             ignore_missing(fs::hard_link(&from, to)).map_err(at(&from))?;
         }
+
         self.lock.sync_all().map_err(at(&self.directory))?;
         Ok(Some(self.path(&name)))
     }
@@ -118,6 +122,7 @@ impl Home {
         if self.is_empty() && self.has_log() {
             self.set_log_aside()?;
         }
+
         for ending in ENDINGS {
             let stale = self.path(&format!("{DATABASE}{ending}"));
             ignore_missing(fs::remove_file(&stale)).map_err(at(&stale))?;
@@ -145,10 +150,12 @@ impl Home {
         if self.is_empty() || !self.has_log() {
             return Ok(());
         }
+
         let database = self.path(DATABASE);
         let mut header = [0; 19];
         let read = File::open(&database).and_then(|mut file| file.read_exact(&mut header));
         let keeps_no_log = read.is_ok() && header[18] == 1;
+
         let checkpointed = anchored_in(&self.directory).map_or(0, |anchor| anchor.checkpointed);
         let bare = bare(&database).and_then(|file| generation_of(&file));
         if keeps_no_log || bare.is_ok_and(|generation| generation < checkpointed) {
@@ -180,7 +187,7 @@ impl Home {
         sql::CommitObserver::committed(self, generation).map_err(at(&self.path(ANCHOR)))
     }
 
-    /// The highest that this process has anchored.
+    /// The highest generation that this process has anchored.
     pub(super) fn generation(&self) -> i64 {
         lock(&self.anchor).0.generation
     }
@@ -201,10 +208,12 @@ impl Home {
         let (Some(watched), Ok(file)) = (&self.watched, fs::metadata(self.path(DATABASE))) else {
             return false;
         };
+
         let (mut watched, modified) = (lock(watched), file.modified().ok());
         if file.ino() != watched.inode || file.len() == 0 {
             return false;
         }
+
         if modified != watched.modified {
             // A checkpoint has written it, or somebody else. One read can meet a page that is half written.
             let is_ours = |_| generation_of(&watched.bare).is_ok_and(|found| found >= checkpointed);
@@ -213,6 +222,7 @@ impl Home {
             }
             watched.modified = modified;
         }
+
         true
     }
 
@@ -248,6 +258,7 @@ impl Home {
                 .iter()
                 .all(|ending| !self.path(&format!("{name}{ending}")).exists())
         };
+
         (1..)
             .map(|number| format!("login.replaced-{number}.db"))
             .find(is_free)
@@ -273,7 +284,7 @@ impl sql::CommitObserver for Home {
     }
 }
 
-/// One that cannot be read counts as ahead of every database.
+/// An anchor that cannot be read counts as ahead of every database.
 pub(super) fn anchored_in(directory: &Path) -> Option<Anchor> {
     let text = match fs::read_to_string(directory.join(ANCHOR)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
@@ -291,6 +302,7 @@ fn bare(path: &Path) -> rusqlite::Result<Connection> {
     let absolute = std::path::absolute(path).unwrap_or_default();
     let url =
         url::Url::from_file_path(&absolute).map_err(|()| rusqlite::Error::InvalidPath(absolute))?;
+
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI;
     let file = Connection::open_with_flags(format!("{url}?immutable=1"), flags)?;
     file.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false)?;

@@ -1,4 +1,4 @@
-//! The queries about the service's own books: events, budgets, the outbox, an import, and its one row of `meta`.
+//! The queries about events, quotas, the outbox, a running import, and the one row of `meta`.
 
 use base::Hash;
 
@@ -73,11 +73,12 @@ impl Sum {
 }
 
 impl Store<'_> {
-    /// A few, in one statement.
+    /// Inserts a few events in one statement.
     pub(crate) fn record(&self, notes: &[Note<'_>], at: Seconds, address: &str) -> Result<()> {
         if notes.is_empty() {
             return Ok(());
         }
+
         let row = |note: &Note<'_>| {
             let user = note.user.map(|user| user.to_string()).unwrap_or_default();
             let (
@@ -91,6 +92,7 @@ impl Store<'_> {
             ) = (note.what.name(), note);
             to_columns(&[&at, &what, &user, device, client, &address, detail])
         };
+
         let sql = format!(
             "INSERT INTO event (at, what, user, device, client, address, detail) VALUES {}",
             rows_of(7, notes.len())
@@ -98,7 +100,7 @@ impl Store<'_> {
         self.write(&sql, notes.iter().flat_map(row).collect())
     }
 
-    /// The last `most` events that pass the filter, for all users or for this one, oldest first.
+    /// The last `limit` events that pass the filter, for all users or for this one, oldest first.
     pub(crate) fn events(
         &self,
         user: Option<UserId>,
@@ -111,6 +113,7 @@ impl Store<'_> {
             ("client =", filter.client.as_ref().map(|client| client as _)),
             ("at <=", filter.until.as_ref().map(|until| until as _)),
         ];
+
         let (mut condition, mut values) = (
             "true".to_owned(),
             vec![&most as &dyn ToColumn, &filter.skip],
@@ -121,10 +124,11 @@ impl Store<'_> {
                 condition += &format!(" AND {test} ?{}", values.len());
             }
         }
+
         self.last_events(&condition, &values)
     }
 
-    /// The last `most` events that are about this application and no user, except an operator's changes of it.
+    /// The last `limit` events that are about this application and no user, except an operator's changes of it.
     pub(crate) fn complaints(&self, app: &str, most: u32) -> Result<Vec<Event>> {
         let condition =
             "user = '' AND client = ?3 AND what NOT IN ('app-added', 'app-changed', 'app-removed')";
@@ -151,6 +155,7 @@ impl Store<'_> {
                 detail: text(6)?,
             })
         })?;
+
         events.reverse();
         Ok(events)
     }
@@ -166,7 +171,7 @@ impl Store<'_> {
             .unwrap_or_default())
     }
 
-    /// The rows that have the user and the kind of `note`.
+    /// Counts the rows that have the user and the kind of `event`.
     pub(crate) fn count_events(&self, note: &Note<'_>, since: Seconds) -> Result<u32> {
         self.value(
             "SELECT count(*) FROM event WHERE user = ?1 AND at >= ?2 AND what = ?3",
@@ -174,7 +179,7 @@ impl Store<'_> {
         )
     }
 
-    /// The latest event that says the same as `note`. With an `address`, it must also have come from there.
+    /// The latest row that says the same as `event`. With an `address`, it must also have come from there.
     pub(crate) fn last_alike(
         &self,
         note: &Note<'_>,
@@ -193,6 +198,7 @@ impl Store<'_> {
             &note.client,
             &address,
         ];
+
         Ok(self.rows(sql, values, Sum::read)?.pop())
     }
 
@@ -237,11 +243,12 @@ impl Store<'_> {
             .saturating_sub(self.value(sql, &[&budget.who, &budget.what, &now])?))
     }
 
-    /// For a few budgets of one kind: whether anything is spent of any.
+    /// Whether anything is spent of any of these few quotas, which are all of one kind.
     pub(crate) fn is_any_spent(&self, budgets: &[Budget], now: Seconds) -> Result<bool> {
         let Some(first) = budgets.first() else {
             return Ok(false);
         };
+
         let sql = format!(
             "SELECT count(*) FROM spent WHERE who IN ({}) AND what = ?1 AND expires > ?2",
             places(3, budgets.len())
@@ -266,7 +273,7 @@ impl Store<'_> {
         )
     }
 
-    /// How much was spent of the budget after this receipt. `None` if it was never spent, or has been refunded.
+    /// How much of the quota was spent after this receipt. `None` if the receipt was never spent, or has been refunded.
     pub(crate) fn spent_after(&self, budget: &Budget, receipt: Hash) -> Result<Option<u32>> {
         let sql = "SELECT (SELECT count(*) FROM spent later WHERE who = ?1 AND what = ?2 AND later.rowid > own.rowid)
                    FROM spent own WHERE who = ?1 AND what = ?2 AND receipt = ?3";
@@ -300,7 +307,8 @@ impl Store<'_> {
         Ok(self.select(&filter, &[&now])?.pop())
     }
 
-    /// Some of the letters that an operator's command took before `made_until`, and of those that are due after `due_after`.
+    /// Some of the emails that an operator's command took before `made_until`, and of those that are due after
+    /// `due_after`.
     pub(crate) fn held_letters(
         &self,
         made_until: Seconds,
@@ -318,7 +326,7 @@ impl Store<'_> {
         self.put(letter)
     }
 
-    /// In one statement, so only a few at a time.
+    /// Saves the emails in one statement, so pass only a few at a time.
     pub(crate) fn save_letters(&self, letters: &[Letter]) -> Result<()> {
         self.put_all(letters)
     }
@@ -335,7 +343,7 @@ impl Store<'_> {
         self.one_with("number", &number)
     }
 
-    /// The one with the highest number.
+    /// The batch with the highest number.
     pub(crate) fn last_batch(&self) -> Result<Option<Batch>> {
         Ok(self.select("ORDER BY number DESC LIMIT 1", &[])?.pop())
     }

@@ -1,4 +1,4 @@
-//! The marks by which a verifier notices that PostgreSQL has gone back.
+//! The marks by which a verifier detects a rollback of PostgreSQL.
 //!
 //! | what happened | the witness |
 //! |---|---|
@@ -15,7 +15,7 @@ use crate::{Error, Result};
 
 const ORIGIN: &str = "origin";
 const GAPS: &str = "gaps";
-/// A verifier that stays away for more starts of the server than this has no witness left in `gaps`.
+/// A verifier that stays down for more starts of the server than this has no witness left in `gaps`.
 const MOST_GAPS: usize = 100;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -42,12 +42,14 @@ impl Store<'_> {
         self.examine_cluster()?;
         let (home, era) = (self.database.home(), self.head().era.to_string());
         let anchored = home.generation();
+
         let generation = self.atomically(|| {
             self.lock("the marks")?;
             // A new mark would cover the trace.
             if self.has_gone_back(anchored)? {
                 return Err(gone_back());
             }
+
             let before = self.generation()?;
             let mut gaps: Gaps = self.site_value(GAPS)?.unwrap_or_default();
             if gaps.era == era {
@@ -59,9 +61,11 @@ impl Store<'_> {
                 gaps.skipped.truncate(MOST_GAPS);
                 self.put_site_value(GAPS, &gaps)?;
             }
+
             self.mark_origin()?;
             self.generation()
         })?;
+
         home.anchor(generation)
     }
 
@@ -76,7 +80,7 @@ impl Store<'_> {
         self.run("DELETE FROM site WHERE name IN (?1, ?2)", &[&ORIGIN, &GAPS])
     }
 
-    /// Goes on from the time in milliseconds, which is beyond the anchors of all machines.
+    /// Raises the generation to the time in milliseconds, which is beyond the anchors of all machines.
     pub(super) fn leap(&self, anchored: i64) -> Result<()> {
         let sql = "SELECT floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint";
         self.overtake(anchored.max(self.value(sql, &[])?))

@@ -18,7 +18,7 @@ const MAILED: &str = "\"mailed\"";
 pub(super) const WITHDRAWN: &str = "\"withdrawn\"";
 
 impl Store<'_> {
-    /// For a few users.
+    /// Records that an import has emailed these few users.
     pub(crate) fn note_mailed(&self, users: &[UserId]) -> Result<()> {
         self.note_invited(users, MAILED)
     }
@@ -55,7 +55,7 @@ impl Store<'_> {
         self.column(sql, &[])
     }
 
-    /// For a few users.
+    /// This is one statement, so pass only a few users at a time.
     pub(crate) fn forget_disabled_by_help_desk(&self, users: &[UserId]) -> Result<()> {
         self.forget_memos("disabled", users)
     }

@@ -1,8 +1,8 @@
 //! The login's database: `login.db`, or PostgreSQL. All SQL stands in this folder, behind methods that are named for what
 //! they do. Only the schema and the era differ between the two.
 //!
-//! The store believes only what the verifier wrote. The schema must be ours, and each row that grants something has a MAC.
-//! Whoever writes the database can still delete rows, or put back older genuine ones.
+//! The store trusts only what the verifier wrote. The schema must be ours, and each row that grants something has a
+//! MAC. Whoever writes the database can still delete rows, or put back older genuine ones.
 //!
 //! | file | its job |
 //! |---|---|
@@ -82,7 +82,7 @@ pub(crate) struct Store<'d> {
     locked: RefCell<Vec<UserId>>,
 }
 
-/// What a decision reads first.
+/// The database's time, era, generation and epoch, which each decision reads first.
 #[derive(Clone, Copy)]
 pub(crate) struct Head {
     pub(crate) now: Seconds,
@@ -99,7 +99,8 @@ impl Store<'_> {
         self.transaction(Access::Shared, End::Commit, work)
     }
 
-    /// The same while nothing else writes, so it needs no locks. It cannot be nested in a weaker one.
+    /// Like [`Self::atomically`], but nothing else writes meanwhile, so `work` needs no locks. It cannot be nested in a
+    /// weaker transaction.
     pub(crate) fn exclusively<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.transaction(Access::Exclusive, End::Commit, work)
     }
@@ -119,6 +120,7 @@ impl Store<'_> {
             }
             Ok(())
         })?;
+
         Ok(value.expect("a transaction succeeds only after its work has run"))
     }
 
@@ -157,7 +159,7 @@ impl Store<'_> {
         self.sql.ahead_of_commit(work)
     }
 
-    /// Guards everything that belongs to this user: devices, tries, invitations, sessions and codes.
+    /// Guards everything that belongs to this user: devices, PIN attempts, invitations, sessions and codes.
     pub(crate) fn lock_user(&self, user: UserId) -> Result<()> {
         if !self.locked.borrow().contains(&user) {
             self.locked.borrow_mut().push(user);
@@ -237,7 +239,7 @@ fn no_meta() -> Error {
     Error::Forged("the table `meta`".to_owned())
 }
 
-/// `?FIRST, ...`: the places for `count` parameters.
+/// `?FIRST, ...`: the placeholders for `count` parameters.
 fn places(first: usize, count: usize) -> String {
     let mut all = String::with_capacity(5 * count);
     for number in first..first + count {
@@ -247,7 +249,7 @@ fn places(first: usize, count: usize) -> String {
     all
 }
 
-/// `(?1, ?2), (?3, ?4), ...`: the places for `count` rows.
+/// `(?1, ?2), (?3, ?4), ...`: the placeholders for `count` rows.
 fn rows_of(width: usize, count: usize) -> String {
     let row = |at| format!("({})", places(1 + at * width, width));
     Vec::from_iter((0..count).map(row)).join(", ")

@@ -27,7 +27,8 @@ impl Store<'_> {
         self.require(sql, &[&expires, &challenge])
     }
 
-    /// Refuses if there is no room. Each kind has its own, so strangers cannot take that of applications.
+    /// Refuses if the quota is used up. Each kind has its own, so unauthenticated callers cannot use up that of
+    /// applications.
     pub(crate) fn add_waiting(
         &self,
         room: &Room<'_>,
@@ -40,6 +41,7 @@ impl Store<'_> {
             format!("{}:{}", room.kind, room.owner),
             format!("{}:%", room.kind),
         );
+
         let expect_room = || {
             let own = "SELECT count(*) FROM errand WHERE owner = ?1 AND expires > ?2";
             let all = "SELECT count(*) FROM errand WHERE owner LIKE ?1 AND expires > ?2";
@@ -47,6 +49,7 @@ impl Store<'_> {
                 && self.value::<u32>(all, &[&kind, &now])? < room.most;
             has_room.then_some(()).ok_or(Error::from(Refusal::TooMany))
         };
+
         // First without the lock, so that a flood holds up no login.
         expect_room()?;
         self.atomically(|| {
@@ -93,6 +96,7 @@ impl Store<'_> {
         self.expect_lock(user);
         let sql = "DELETE FROM pending WHERE user = ?1 AND (expires <= ?2 OR hash = ?3)";
         self.run(sql, &[&user, &now, &hash])?;
+
         let own = "SELECT count(*) FROM pending WHERE user = ?1";
         let all = "SELECT count(*) FROM pending WHERE expires > ?1";
         if self.value::<u32>(own, &[&user])? >= MOST_STOCK_LOGINS_EACH
@@ -100,6 +104,7 @@ impl Store<'_> {
         {
             return Err(Refusal::TooMany.into());
         }
+
         let sql = "INSERT INTO pending VALUES (?1, ?2, ?3, ?4)";
         self.run(sql, &[&hash, &user, &content, &expires])
     }

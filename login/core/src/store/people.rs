@@ -1,4 +1,4 @@
-//! The queries about users, their devices, and the devices' news and permits.
+//! The queries about users, their devices, and the devices' notices and permits.
 
 use base::Hex;
 use unicode_normalization::UnicodeNormalization;
@@ -10,7 +10,7 @@ use crate::names::{folded, mailbox};
 use crate::records::{Device, Only, State, User, UserFilter};
 use crate::{Error, Refusal, Result, Seconds};
 
-/// The devices that may log in, apart from their tries.
+/// The devices that may log in, leaving their PIN attempts aside.
 const IN_USE: &str = "FROM device WHERE master = ?1 AND state = 'active' AND listed_by = '[]' AND last_login IS NOT NULL
     AND EXISTS (SELECT 1 FROM user WHERE id = device.user AND disabled_at IS NULL)";
 /// The enabled users who have never had a device and have no invitation.
@@ -59,9 +59,11 @@ impl Store<'_> {
         Ok(found)
     }
 
-    /// The same, also with those who have it in another form. That may read every user, so no stranger can ask for it.
+    /// Like [`Self::users_at`], but also finds the address in another form. That may read every user, so no
+    /// unauthenticated caller can ask for it.
     pub(crate) fn users_at_any_form_of(&self, address: &str) -> Result<Vec<User>> {
         let (wanted, mut found) = (mailbox(address), self.users_at(address)?);
+
         if !address.is_ascii() || wanted.contains("xn--") {
             let sql = "SELECT id, email FROM user WHERE length(email) != octet_length(email)";
             let mut ids = Vec::<UserId>::new();
@@ -71,9 +73,11 @@ impl Store<'_> {
                 }
                 Ok::<_, Error>(())
             })?;
+
             ids.retain(|id| found.iter().all(|user| user.id != *id));
             found.extend(self.users_among(&ids)?);
         }
+
         Ok(found)
     }
 
@@ -88,7 +92,7 @@ impl Store<'_> {
         })
     }
 
-    /// By name: `most` of those who pass the filter, and have this text in a name or their address.
+    /// Up to `limit` users who pass the filter and have this text in a name or their address, sorted by name.
     pub(crate) fn users_like(
         &self,
         text: &str,
@@ -116,6 +120,7 @@ impl Store<'_> {
             "WHERE (folded LIKE ?1 ESCAPE '!' OR {texts} LIKE lower(?2) ESCAPE '!' OR {texts} LIKE lower(?3) ESCAPE '!')
              AND {only} ORDER BY folded LIMIT ?4 OFFSET ?5"
         );
+
         // The databases know the case of ASCII only. So other letters are tried as in a name, too.
         let capitalised = |word: &str| {
             let (first, rest) = word.split_at(word.ceil_char_boundary(1));
@@ -124,16 +129,19 @@ impl Store<'_> {
         let as_a_name = String::from_iter(escaped.split_inclusive([' ', '-']).map(capitalised));
         let [folded, typed, as_a_name] =
             [folded(&escaped), escaped, as_a_name].map(|text| format!("%{text}%"));
+
         self.select(&filter, &[&folded, &typed, &as_a_name, &most, &wanted.skip])
     }
 
-    /// By name. Unlike `LIKE`, `replace` heeds the case on both databases. Accents may be stored in either form.
+    /// The members of a group, sorted by name. Unlike `LIKE`, `replace` heeds the case on both databases. Accents may
+    /// be stored in either form.
     pub(crate) fn users_in(&self, group: &str, skip: u32, most: u32) -> Result<Vec<User>> {
         let quoted = serde_json::json!(group).to_string();
         let [together, apart] = [
             String::from_iter(quoted.nfc()),
             String::from_iter(quoted.nfd()),
         ];
+
         let filter = "WHERE replace(replace(groups, ?1, ''), ?2, '') != groups ORDER BY folded LIMIT ?3 OFFSET ?4";
         let mut found: Vec<User> = self.select(filter, &[&together, &apart, &most, &skip])?;
         found.retain(|user| user.is_in(group));
@@ -178,13 +186,13 @@ impl Store<'_> {
         self.save_users(std::slice::from_ref(user))
     }
 
-    /// In one statement, so only a few at a time.
+    /// Saves the users in one statement, so pass only a few at a time.
     pub(crate) fn save_users(&self, users: &[User]) -> Result<()> {
         users.iter().for_each(|user| self.expect_lock(user.id));
         self.put_all(users)
     }
 
-    /// With the devices, whose identities nobody can have again: they contain the user's id.
+    /// Deletes the user and their devices. Nobody can have those identities again, because they contain the user's id.
     pub(crate) fn forget_user(&self, user: UserId) -> Result<()> {
         self.expect_lock(user);
         for table in ["invitation", "outbox", "device"] {
@@ -254,7 +262,7 @@ impl Store<'_> {
         self.put(device)
     }
 
-    /// One conditional write: of several tries that read the same row, one is granted. The others' transactions are
+    /// One conditional write: of several attempts that read the same row, one is granted. The others' transactions are
     /// refused as expired.
     pub(crate) fn change_device(&self, before: &Device, after: &Device) -> Result<()> {
         self.expect_lock(before.user);
@@ -326,6 +334,7 @@ impl Store<'_> {
         let sql =
             format!("INSERT INTO permit SELECT identity, ?2, ?3 {valid} ON CONFLICT DO NOTHING");
         self.run(&sql, &[&device, &day, &permit])?;
+
         let sql = format!(
             "UPDATE device SET permits_until = ?2 + 1 WHERE identity IN (SELECT identity {valid} {})
              AND (permits_until = ?2 OR (permits_until < ?2 AND ?2 <= ?3))",

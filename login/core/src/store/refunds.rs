@@ -1,7 +1,7 @@
-//! The tries that this verifier has to give back, because it could not finish their logins.
+//! The PIN attempts that this verifier has to refund, because it could not finish their logins.
 //!
-//! The database may be away just then, so they wait in memory, and in a file for the next start. The file is written
-//! without a sync: a power cut leaves the try counted, as it does with a login in progress.
+//! The database may be unreachable just then, so the refunds wait in memory, and in a file for the next start. The file
+//! is written without a sync: a power cut leaves the attempt counted, as it does with a login in progress.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -20,17 +20,18 @@ use crate::ids::{DeviceId, UserId};
 const FILE: &str = "login.refunds";
 const MOST_OWED: usize = 10_000;
 
-/// Names one counting of a try. The same answer, counted by another verifier, has another receipt.
+/// Names one counting of an attempt. The same answer, counted by another verifier, has another receipt.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Refund {
     pub(crate) user: UserId,
     pub(crate) device: DeviceId,
     pub(crate) receipt: Hash,
-    /// It came without a proof of `x`, so it was counted against its user too.
+    /// The attempt came without a proof of `x`, so it was counted against its user too.
     pub(crate) is_unproven: bool,
 }
 
-/// Owes its refund when it is dropped, unless it was released. So no early return or cancelled request can forget one.
+/// Queues its refund when it is dropped, unless it was disarmed. So no early return or cancelled request can forget
+/// one.
 pub(crate) struct Pledge {
     pub(crate) refund: Refund,
     to: Option<Arc<Refunds>>,
@@ -43,7 +44,7 @@ pub(super) struct Refunds {
 }
 
 impl Refunds {
-    /// With those that the last run has left in the state directory.
+    /// Loads the refunds that the last run has left in the state directory.
     pub(super) fn kept_in(directory: &Path) -> Self {
         let file = directory.join(FILE);
         let text = fs::read_to_string(&file).unwrap_or_default();
@@ -61,6 +62,7 @@ impl Refunds {
             return;
         }
         owed.push(refund);
+
         if let Some(path) = &self.file {
             let line = format!("\n{}", serde_json::json!(refund));
             let file = File::options()
@@ -103,12 +105,13 @@ impl Store<'_> {
         }
     }
 
-    /// Hands each refund that is owed to `make`, up to the first failure. After a restart, one may come again.
+    /// Hands each pending refund to `apply`, up to the first failure. After a restart, one may come again.
     pub(crate) fn each_refund(&self, make: impl Fn(&Refund) -> Result<()>) -> Result<()> {
         let Refunds { file, owed } = &*self.database.refunds;
         let due = lock(owed).clone();
         for refund in due {
             make(&refund)?;
+
             let mut owed = lock(owed);
             owed.retain(|other| *other != refund);
             if let Some(path) = file.as_ref().filter(|_| owed.is_empty()) {

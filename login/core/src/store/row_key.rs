@@ -1,10 +1,10 @@
 //! The key of the rows' MACs.
 //!
-//! It is random, and `login.db` holds it once under each *guard*: the customer's signing key and every ID token key.
-//! So any one of them opens the database, and a backup needs no secret that the operator does not keep anyway. The
-//! server share is no guard, because it must not be enough to plant a device.
+//! The key is random, and `login.db` holds it once under each *wrapping key*: the customer's signing key and every ID
+//! token key. So any one of them opens the database, and a backup needs no secret that the operator does not keep
+//! anyway. The server share is not a wrapping key, because it must not be enough to plant a device.
 //!
-//! A new signing key brings a new row key, since whoever has had the old guards may have kept the old one.
+//! A new signing key brings a new row key, since whoever has had the old wrapping keys may have kept the old row key.
 
 use zeroize::Zeroizing;
 
@@ -29,7 +29,7 @@ impl RowKey {
         }
     }
 
-    /// Opens the one of `copies` that is under `guard`.
+    /// Decrypts the one of `copies` that is under `wrapping_key`.
     pub(super) fn under(guard: &Key, copies: &[Vec<u8>]) -> Option<Self> {
         let secret = copies
             .iter()
@@ -48,7 +48,8 @@ pub(super) fn guards(settings: &Settings) -> impl Iterator<Item = &Key> {
         .chain(settings.id_tokens.guards())
 }
 
-/// The guards, and the signing key of a login that is changing all of them at once. Nothing new is put under that key.
+/// The wrapping keys, and the old signing key of a login service that is changing all of them at once. Nothing new is
+/// put under that key.
 pub(super) fn openers(settings: &Settings) -> impl Iterator<Item = &Key> {
     let old_key = settings.previous.iter().flat_map(|old| &old.old_key);
     guards(settings).chain(old_key)

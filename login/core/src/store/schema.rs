@@ -33,7 +33,7 @@ const GUESTS: [&str; 4] = [
 const OBJECTS: &str = "SELECT name, type, coalesce(sql, '') FROM sqlite_schema";
 
 impl Store<'_> {
-    /// Makes today's tables.
+    /// Creates today's tables.
     pub(super) fn create_file(&self) -> Result<()> {
         self.sql.script(&SCHEMAS[SCHEMAS.len() - 1].concat())?;
         self.begin_meta()?;
@@ -59,6 +59,7 @@ impl Store<'_> {
                 "the file is not a database of the login".to_owned(),
             ));
         }
+
         let version = self.value("PRAGMA user_version", &[])?;
         let (_, statements) = (1..)
             .zip(SCHEMAS)
@@ -68,10 +69,12 @@ impl Store<'_> {
                     "the database has version {version}, but this program supports up to {VERSION}"
                 ))
             })?;
+
         let read = |row: &[sql::Value]| Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?));
         let mut found: BTreeSet<(String, String, String)> =
             self.rows(OBJECTS, &[], read)?.into_iter().collect();
         found.retain(|(_, _, statement)| !GUESTS.contains(&statement.as_str()));
+
         let expected = ask_model(statements, OBJECTS, |row| row.try_into())?;
         match found.symmetric_difference(&expected).next() {
             None => Ok(version),

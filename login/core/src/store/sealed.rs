@@ -14,7 +14,7 @@ pub(super) struct Table {
     name: &'static str,
     /// The first is the primary key. `mac` follows the last.
     columns: &'static [&'static str],
-    /// How many of them it had when it got its MACs.
+    /// How many columns the table had when it got its MACs.
     original: usize,
     /// All columns and `mac`, with commas between them.
     listed: &'static str,
@@ -29,7 +29,7 @@ pub(super) trait Sealed: Sized {
     fn read(row: &[Value]) -> Result<Self>;
 }
 
-/// The column of a field.
+/// The column of a field. Renaming a field of these records changes its SQL column.
 macro_rules! name {
     (authorization) => {
         "terms"
@@ -85,6 +85,7 @@ impl Table {
     fn mac(&self, key: &RowKey, values: &[Value]) -> String {
         let mut tagger = key.macs.tagger();
         tagger.part(self.name.as_bytes());
+
         let later = &values[self.original..self.columns.len()];
         let filled = later.iter().rposition(|value| *value != Value::Null);
         for value in &values[..self.original + filled.map_or(0, |at| at + 1)] {
@@ -97,6 +98,7 @@ impl Table {
             tagger.part(kind);
             tagger.part(content);
         }
+
         tagger.tag()
     }
 }
@@ -129,6 +131,7 @@ impl Store<'_> {
         let table = &R::TABLE;
         let at = table.columns.iter().position(|one| *one == name);
         let (at, mut found) = (at.expect("the store names its own columns"), Vec::new());
+
         for wanted in wanted.chunks(AT_ONCE) {
             let wanted = Vec::from_iter(wanted.iter().map(ToColumn::to_column));
             let among = places(1, wanted.len());
@@ -138,6 +141,7 @@ impl Store<'_> {
                 R::read(&row).map(|record| found.push(record))
             })?;
         }
+
         Ok(found)
     }
 
@@ -170,7 +174,7 @@ impl Store<'_> {
         self.put_all([record])
     }
 
-    /// The same for a few rows with different keys, in one statement.
+    /// Adds or replaces a few rows with different keys, in one statement.
     pub(super) fn put_all<'r, R: Sealed + 'r>(
         &self,
         records: impl IntoIterator<Item = &'r R>,
@@ -184,6 +188,7 @@ impl Store<'_> {
         if values.is_empty() {
             return Ok(());
         }
+
         let width = table.columns.len() + 1;
         let sql = format!(
             "INSERT INTO {} ({}) VALUES {} ON CONFLICT ({}) DO UPDATE SET {}",
@@ -201,7 +206,8 @@ impl Store<'_> {
         self.swap_by(Self::changes, old, new)
     }
 
-    /// Gives `write` the statement for that. It has only the columns that differ, which spares their indexes.
+    /// Gives `write` the statement that replaces `old` by `new`. It has only the columns that differ, which spares
+    /// their indexes.
     pub(super) fn swap_by<R: Sealed, T>(
         &self,
         write: impl FnOnce(&Self, &str, Values<'_>) -> Result<T>,
@@ -210,6 +216,7 @@ impl Store<'_> {
     ) -> Result<T> {
         let (table, old, new) = (&R::TABLE, old.values(), new.values());
         let macs = [&old, &new].map(|values| table.mac(&self.key, values));
+
         let mut values: Vec<&dyn ToColumn> = vec![&old[0], &macs[0], &macs[1]];
         let mut sql = format!("UPDATE {} SET mac = ?3", table.name);
         for (at, name) in table.columns.iter().enumerate() {
@@ -219,6 +226,7 @@ impl Store<'_> {
             }
         }
         sql += &format!(" WHERE {} = ?1 AND mac = ?2", table.columns[0]);
+
         write(self, &sql, &values)
     }
 
@@ -232,7 +240,8 @@ impl Store<'_> {
         Ok(())
     }
 
-    /// Vouches for every row as it stands. The caller has checked them, or an operator has answered for them.
+    /// Gives every row a new MAC without checking the old one. The caller has verified the rows, or an operator has
+    /// attested to them.
     pub(super) fn seal_rows(&self, key: &RowKey) -> Result<()> {
         for table in TABLES {
             let sql = format!(
@@ -255,7 +264,7 @@ impl Store<'_> {
         Error::Forged(what)
     }
 
-    /// Believes a row that a query has found by its column `at`. That column is compared again, because a forged index
+    /// Verifies a row that a query has found by its column `at`. That column is compared again, because a forged index
     /// can lead to any genuine row.
     fn believe_found(
         &self,
@@ -276,6 +285,7 @@ impl Store<'_> {
         if mac.is_some_and(|mac| crate::secrets::same(&mac, &table.mac(&self.key, row))) {
             return Ok(());
         }
+
         let key = match &row[0] {
             Value::Integer(number) => number.to_string(),
             _ => crate::names::shortened(&column::<String>(row, 0)?),

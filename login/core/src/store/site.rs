@@ -1,4 +1,4 @@
-//! What holds for the whole site: values in the table `site`, and a verifier's own copy of the applications.
+//! What holds for the whole instance: values in the SQL table "site", and a verifier's own copy of the applications.
 
 use std::fs;
 
@@ -35,7 +35,8 @@ impl Store<'_> {
         })
     }
 
-    /// What [`Self::remember_apps`] wrote. `None` if the file is missing, or if no key of `settings` vouches for it.
+    /// What [`Self::remember_apps`] wrote. `None` if the file is missing, or if its MAC verifies under no key of
+    /// `settings`.
     pub(crate) fn remembered_apps<T: DeserializeOwned>(&self, settings: &Settings) -> Option<T> {
         let text = fs::read_to_string(self.database.home().path(APPLICATIONS)).ok()?;
         let (content, tags) = text.split_once('\n')?;
@@ -45,8 +46,8 @@ impl Store<'_> {
         serde_json::from_str(content).ok()
     }
 
-    /// The file lies beside `login.db`, so it needs a MAC as the rows do. It has one under each guard, because a restore
-    /// changes the key of the rows.
+    /// The file lies beside `login.db`, so it needs a MAC as the rows do. It has one under each wrapping key, because a
+    /// restore changes the key of the rows.
     pub(crate) fn remember_apps(&self, settings: &Settings, value: &impl Serialize) -> Result<()> {
         let (home, content) = (self.database.home(), json!(value).to_string());
         let tags = guards(settings).map(|key| key.tag(Label::Registry, &[&content]) + "\n");

@@ -12,7 +12,6 @@ use super::crew::SILENT_FOR;
 use super::{AT_ONCE, Database, Store, places};
 use crate::{DAY, HOUR, Result, Seconds};
 
-/// How many keys are in memory.
 const FOUND_AT_ONCE: usize = 50_000;
 
 impl Database {
@@ -33,7 +32,7 @@ impl Store<'_> {
 
     /// Deletes what has expired, and the events that are older than `keep_events`.
     pub(crate) fn sweep(&self, now: Seconds, keep_events: Seconds) -> Result<()> {
-        // These rows last only minutes, and strangers can make some of them.
+        // These rows last only minutes, and unauthenticated callers can create some of them.
         self.purge("errand", "hash", "expires <= ?1", &[&now])?;
         self.purge("pending", "hash", "expires <= ?1", &[&now])?;
         self.purge("verifier", "name", "seen_at < ?1", &[&(now - SILENT_FOR)])?;
@@ -52,7 +51,7 @@ impl Store<'_> {
             ("code", "hash", "expires <= ?1", now),
             ("visit", "sid", "expires <= ?1", now),
             ("spent", "rowid", "expires <= ?1", now),
-            // They stay beyond their expiry, in case the clock is set back.
+            // Used challenges stay beyond their expiry, in case the clock is set back.
             ("answered", "expires", "expires < ?1", now - HOUR),
             ("permit", "device", "day < ?1", now / DAY),
             ("event", "rowid", "at < ?1", now.saturating_sub(keep_events)),
@@ -60,6 +59,7 @@ impl Store<'_> {
         ] {
             self.purge(table, key, condition, &[&value])?;
         }
+
         Ok(())
     }
 
@@ -83,6 +83,7 @@ impl Store<'_> {
                 let keys = keys.iter().map(|key| key as &dyn ToColumn);
                 self.run(&sql, &Vec::from_iter(values.iter().copied().chain(keys)))?;
             }
+
             if found.len() < FOUND_AT_ONCE {
                 return Ok(());
             }

@@ -1,8 +1,8 @@
 //! Takes `login.db` to today's version.
 //!
-//! Version 1 has no MACs. Sealing its rows blesses whatever they say. That is right once, at the upgrade. Afterwards, whoever writes the file
-//! could forge rows and call them version 1. So the upgrade leaves a fingerprint of each user and device beside the
-//! database, and a later version 1 may hold only those.
+//! Version 1 has no MACs, so adding them accepts whatever its rows say. That is right once, at the upgrade. Afterwards,
+//! whoever writes the file could forge rows and call them version 1. So the upgrade leaves a fingerprint of each user
+//! and device beside the database, and a later version 1 may hold only those.
 
 use std::collections::HashSet;
 use std::fs;
@@ -62,7 +62,7 @@ impl Store<'_> {
         })
     }
 
-    /// Part of the caller's transaction. After version 1, the caller also wraps the key and seals the rows.
+    /// Runs in the caller's transaction. After version 1, the caller also wraps the key and adds the rows' MACs.
     pub(super) fn upgrade(&self, version: i64, settings: &Settings, now: Seconds) -> Result<()> {
         if version == 1 {
             self.sql.script(include_str!("upgrade_aside.sql"))?;
@@ -71,6 +71,7 @@ impl Store<'_> {
             self.drop_forged_invitations(&settings.key)?;
             self.sql.script(include_str!("upgrade_copy.sql"))?;
         }
+
         if version <= 2 {
             self.sql.script(schema::FROM_2_TO_3)?;
             let sql = "UPDATE device SET permits_until = (SELECT min(day) + 1 FROM permit one WHERE device = identity AND day >= ?1
@@ -78,10 +79,12 @@ impl Store<'_> {
                        WHERE EXISTS (SELECT 1 FROM permit WHERE device = identity AND day = ?1)";
             self.run(sql, &[&(now / DAY)])?;
         }
+
         if version <= 3 {
             self.sql.script(schema::FROM_3_TO_4)?;
             self.stamp()?;
         }
+
         if version == 1 {
             self.carry_over_sessions(&settings.key, now)?;
         }
@@ -101,6 +104,7 @@ impl Store<'_> {
                 ) else {
                     return Ok(());
                 };
+
                 self.put(&Session {
                     hash,
                     sid: old.id,
@@ -112,6 +116,7 @@ impl Store<'_> {
                 })
             },
         )?;
+
         self.rows(
             "SELECT hash, token_hash, content FROM old_code",
             &[],
@@ -128,6 +133,7 @@ impl Store<'_> {
                 else {
                     return Ok(());
                 };
+
                 self.put(&Grant {
                     hash,
                     token_hash,
@@ -143,6 +149,7 @@ impl Store<'_> {
                 })
             },
         )?;
+
         Ok(self
             .sql
             .script("DROP TABLE old_session; DROP TABLE old_code")?)
@@ -154,6 +161,7 @@ impl Store<'_> {
             let text = |at| column::<String>(row, at);
             Ok((text(0)?, text(1)?, text(2)?, text(3)?))
         })?;
+
         for (hash, bond, user, expires) in all {
             if !key.vouches(&bond, Label::OfVersion1("bond"), &[&hash, &user, &expires]) {
                 self.run("DELETE FROM old_invitation WHERE hash = ?1", &[&hash])?;

@@ -41,14 +41,15 @@ impl Store<'_> {
         })
     }
 
-    /// Has one application told that one session has ended. The caller ends the session's tokens.
+    /// Queues the logout of one session at one application. The caller ends the session's tokens.
     pub(crate) fn end_visit(&self, user: UserId, sid: SessionId, client: &str) -> Result<()> {
         let sql =
             "UPDATE visit SET due = 0 WHERE user = ?1 AND sid = ?2 AND client = ?3 AND due IS NULL";
         self.run(sql, &[&user, &sid, &client])
     }
 
-    /// Keeps at most `most` of the user's. The oldest ends, so that nobody escapes a logout by making many.
+    /// Keeps at most `limit` application sessions of the user. The oldest ends, so that nobody escapes a logout by
+    /// creating many.
     pub(crate) fn save_visit(&self, grant: &Grant, expires: Seconds, most: u32) -> Result<()> {
         self.expect_lock(grant.user);
         let sql = "INSERT INTO visit VALUES (?1, ?2, ?3, ?4, ?5, ?6, NULL, 0)
@@ -65,6 +66,7 @@ impl Store<'_> {
             sql,
             &[sid, &authorization.client, user, device, began, &expires],
         )?;
+
         let sql = "UPDATE visit SET due = 0 WHERE user = ?1 AND due IS NULL AND sid IN
                    (SELECT sid FROM visit WHERE user = ?1 AND due IS NULL ORDER BY expires DESC LIMIT ?2 OFFSET ?2)";
         self.run(sql, &[user, &most])
@@ -78,6 +80,7 @@ impl Store<'_> {
                 self.end_grant(&grant.hash)?;
             }
         }
+
         let sql = "UPDATE visit SET due = 0 WHERE user = ?1 AND client = ?2 AND due IS NULL";
         self.run(sql, &[&user, &client])
     }
@@ -89,7 +92,7 @@ impl Store<'_> {
         self.column(sql, &[])
     }
 
-    /// The ended one that this application has waited for longest.
+    /// The ended session whose logout this application has waited for longest.
     pub(crate) fn due_visit(&self, client: &str, now: Seconds) -> Result<Option<Visit>> {
         let sql = "SELECT sid, user, tries FROM visit WHERE client = ?1 AND due IS NOT NULL AND due <= ?2 ORDER BY due LIMIT 1";
         let read = |row: &[sql::Value]| {
@@ -103,7 +106,7 @@ impl Store<'_> {
         Ok(self.rows(sql, &[&client, &now], read)?.pop())
     }
 
-    /// Counts a try. Of several verifiers, one gets `true`.
+    /// Counts an attempt. Of several verifiers, one gets `true`.
     pub(crate) fn put_off_visit(&self, visit: &Visit, due: Seconds) -> Result<bool> {
         let sql = "UPDATE visit SET due = ?4, tries = tries + 1 WHERE sid = ?1 AND client = ?2 AND tries = ?3";
         self.changes(sql, &[&visit.sid, &visit.client, &visit.tries, &due])

@@ -99,6 +99,7 @@ impl Config {
         {
             *file = path.with_file_name("").join(&*file);
         }
+
         self.check().map_err(|message| ConfigError::Invalid {
             path: path.to_owned(),
             message,
@@ -147,6 +148,7 @@ impl Config {
 
     fn check(&self) -> Result<(), String> {
         monitor::check(self.monitor_listen, self.monitor_callers.as_deref())?;
+
         let internal = self.internal.as_ref();
         let is_host =
             |name: &String| name.parse::<Authority>().is_ok() && !name.contains(['@', '*']);
@@ -181,9 +183,11 @@ impl Config {
                 "`internal` needs \"applications\" in `serves`",
             ),
         ];
+
         if let Some((_, mistake)) = mistakes.iter().find(|(is_made, _)| *is_made) {
             return Err((*mistake).to_owned());
         }
+
         match (self.listed_peers()).find(|range| self.plain_http && !private::has_all(range)) {
             Some(range) => Err(format!(
                 "`plain_http` is only for private networks, and {range} is not one; list fewer addresses, or use `tls_cert`"
@@ -211,6 +215,7 @@ impl Behind {
                     .or_else(|_| text.parse().map(|with_port: SocketAddr| with_port.ip()))
                     .ok()
             });
+
         [peer]
             .into_iter()
             .chain(named)

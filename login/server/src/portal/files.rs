@@ -36,6 +36,7 @@ pub static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
             },
         );
     };
+
     macro_rules! web {
         ($name:literal, $media_type:expr) => {
             add(
@@ -45,6 +46,7 @@ pub static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
             )
         };
     }
+
     web!("page.js", SCRIPT);
     web!("view.js", SCRIPT);
     web!("device.js", SCRIPT);
@@ -58,6 +60,7 @@ pub static FILES: LazyLock<BTreeMap<String, File>> = LazyLock::new(|| {
     web!("icon.svg", "image/svg+xml");
     web!("manifest.json", "application/manifest+json");
     add("/page.wasm", "application/wasm", LIBRARY.into());
+
     for (language, words) in LANGUAGES {
         add(
             &format!("/words/{language}.json"),
@@ -76,10 +79,12 @@ static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
             words["noscript"].as_str().unwrap_or_default()
         )
     });
+
     let with_integrity = |page: String, (path, file): (&String, &File)| {
         let hash = BASE64_STANDARD.encode(base::sha256(&file.content).0);
         page.replace(&format!("{{{path}}}"), &format!("sha256-{hash}"))
     };
+
     FILES
         .iter()
         .fold(

@@ -58,7 +58,7 @@ const ALWAYS: [(&str, &str); 3] = [
     ("strict-transport-security", "max-age=31536000"),
     ("x-content-type-options", "nosniff"),
 ];
-/// Unless the verifier has sent a page with a policy of its own.
+/// These headers are added unless the verifier has sent a page with a policy of its own.
 const FOR_THE_PAGE: [(&str, &str); 2] = [
     ("content-security-policy", POLICY),
     ("x-frame-options", "DENY"),
@@ -74,10 +74,12 @@ impl Host for Portal {
             .answer(&head, &mut unread, visitor)
             .await
             .unwrap_or_else(refusal_reply);
+
         // Otherwise the connection would end, and a proxy in front would report 502 in place of the refusal.
         if let Some(body) = unread {
             let _ = timeout(DISCARDED_WITHIN, discard_body(body)).await;
         }
+
         if let Some(code) = answer.headers_mut().remove(REFUSAL)
             && matches!(Part::of(head.uri.path()), None | Some(Part::Navigation))
         {
@@ -86,6 +88,7 @@ impl Host for Portal {
         if [425, 429, 503].contains(&answer.status().as_u16()) {
             answer = with(answer, RETRY_AFTER, "60");
         }
+
         let has_policy = answer.headers().contains_key(CONTENT_SECURITY_POLICY);
         for (name, value) in ALWAYS
             .into_iter()
@@ -95,6 +98,7 @@ impl Host for Portal {
                 .headers_mut()
                 .insert(name, HeaderValue::from_static(value));
         }
+
         self.replies
             .with_label_values(&[answer.status().as_str()])
             .inc();
@@ -126,14 +130,16 @@ impl Portal {
         let caller = proxy.map_or(visitor.from, |behind| {
             behind.caller(visitor.from, &head.headers)
         });
+
         let host = host_of(head);
-        // The caller counts, not the peer: a proxy may pass on an internal name that a stranger has sent.
+        // The caller counts, not the peer: a proxy may pass on an internal name that an attacker has sent.
         let is_internal = matches!(part, Some(Part::Applications(_)))
             && config.expects(visitor.from)
             && config.is_internal(host, caller);
         if !is_internal && !config.is_public_way(visitor.from) {
             return Ok(self.refuse_stranger(visitor.from));
         }
+
         // A load balancer names the machine, not the site.
         if head.uri.path() == "/health" {
             return Ok(match self.is_ready().await {
@@ -141,6 +147,7 @@ impl Portal {
                 false => reply(503, "text/plain", b"not ready\n".into(), None),
             });
         }
+
         let audience = if matches!(part, Some(Part::Applications(_))) {
             Audience::Applications
         } else {
@@ -154,6 +161,7 @@ impl Portal {
                 None,
             ));
         }
+
         let is_admitted = || {
             lock(&self.rates).admit(
                 caller,
@@ -177,6 +185,7 @@ impl Portal {
             );
             return Ok(reply(421, "text/plain", text.into(), None));
         }
+
         if head.headers.contains_key("service-worker") {
             return Ok(with(
                 clearing_cache(reply(200, SCRIPT, CURE.into(), None)),
@@ -184,6 +193,7 @@ impl Portal {
                 "/",
             ));
         }
+
         if part.is_none() {
             let path = Epoch::split(head.uri.path()).map_or(head.uri.path(), |(_, rest)| rest);
             return match path {
@@ -192,6 +202,7 @@ impl Portal {
                 _ => Ok(file_reply(FILES.get(path).ok_or(Refusal::NotFound)?, head)),
             };
         }
+
         if !is_admitted() {
             return Err(Refusal::TooMany);
         }
@@ -203,6 +214,7 @@ impl Portal {
         let place = queue
             .enter(Party::Network(caller.into()), 1)
             .map_err(|_| Refusal::TooMany)?;
+
         let body = unread.take().expect("nothing has read it yet");
         let body = match (
             timeout(BODY_WITHIN, read_body(body, LONGEST_BODY)).await,
@@ -216,6 +228,7 @@ impl Portal {
             }
             _ => return Err(Refusal::Malformed),
         };
+
         // From here on, a shutdown waits for this request.
         visitor.activity.prove();
         let request = forwarded(head, body, caller).ok_or(Refusal::Malformed)?;
@@ -228,6 +241,7 @@ impl Portal {
             asked = timeout(REPLY_WITHIN, asking) => asked.unwrap_or(Err(Lost::Unanswered)),
             () = self.upstream.frozen(&config.verifier_socket) => Err(Lost::Unanswered),
         };
+
         let mut answer = match asked {
             Err(Lost::Unsent) if head.headers.contains_key(REPORT_UNSENT) => {
                 let mut refusal = refusal_reply(Refusal::Unavailable);
@@ -236,6 +250,7 @@ impl Portal {
             }
             asked => asked.map_err(|_| Refusal::Unavailable)?,
         };
+
         answer.headers_mut().remove(CONNECTION);
         if is_internal
             && matches!(part, Some(Part::Applications(route)) if route.endpoint == Endpoint::Discovery)
@@ -247,6 +262,7 @@ impl Portal {
             };
             answer = with_endpoints_at(&format!("{scheme}://{host}"), answer);
         }
+
         let has_proxy = config.behind.is_some() || config.tls_cert.is_none();
         Ok(if has_proxy { shortened(answer) } else { answer }.map(Full::new))
     }
@@ -285,6 +301,7 @@ fn with_endpoints_at(origin: &str, mut answer: Response<Bytes>) -> Response<Byte
     let Ok(mut document) = serde_json::from_slice::<Map<String, Value>>(answer.body()) else {
         return answer;
     };
+
     for value in document.values_mut() {
         if let Some(url) = value.as_str().and_then(|text| Url::parse(text).ok())
             && matches!(Part::of(url.path()), Some(Part::Applications(_)))
@@ -292,6 +309,7 @@ fn with_endpoints_at(origin: &str, mut answer: Response<Bytes>) -> Response<Byte
             *value = format!("{origin}{}", url.path()).into();
         }
     }
+
     answer.headers_mut().remove(CONTENT_LENGTH);
     answer.map(|_| Value::Object(document).to_string().into())
 }
@@ -310,6 +328,7 @@ fn is_for(host: &str, own: &Origin) -> bool {
         .rsplit_once(':')
         .filter(|_| !own.ends_with(']'))
         .map(|(name, _)| name);
+
     [own]
         .into_iter()
         .chain(without_port)
@@ -335,6 +354,7 @@ fn shortened(mut answer: Response<Bytes>) -> Response<Bytes> {
     else {
         return answer;
     };
+
     *answer.status_mut() = StatusCode::OK;
     let headers = answer.headers_mut();
     headers.remove(LOCATION);
@@ -348,6 +368,7 @@ fn forwarded(head: &Parts, body: Bytes, caller: IpAddr) -> Option<Request<Bytes>
         .method(&head.method)
         .uri(head.uri.path_and_query()?.clone())
         .header(PEER, caller.to_string());
+
     for (name, value) in head
         .headers
         .iter()
@@ -376,6 +397,7 @@ fn file_reply(file: &File, head: &Parts) -> Reply {
     if file.media_type != "application/wasm" {
         return whole;
     }
+
     let is_known = head
         .headers
         .get(IF_NONE_MATCH)
@@ -385,6 +407,7 @@ fn file_reply(file: &File, head: &Parts) -> Reply {
     } else {
         whole
     };
+
     answer
         .headers_mut()
         .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));

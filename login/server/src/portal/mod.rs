@@ -55,6 +55,7 @@ async fn serve(
         monitor_listen,
         Arc::clone(&portal),
     ));
+
     let listeners = inherited.or_bind(Some(listen)).await.map_err(|error| {
         failed(format!("cannot listen on {listen}: {error}"))
             .remedy_is("check that the `listen` address is free and that this user may bind it")
@@ -63,12 +64,14 @@ async fn serve(
         portal.listens_on(address)?;
         tracing::info!(%address, "listening");
     }
+
     tokio::spawn(keep_up(Arc::clone(&portal), hangups));
     process::notify_ready();
     listener::serve(listeners, shutdown, || {
         (portal.terms(), Arc::clone(&portal))
     })
     .await;
+
     process::notify_stopping();
     Ok(())
 }
@@ -86,6 +89,7 @@ async fn keep_up(portal: Arc<Portal>, mut hangups: watch::Receiver<()>) {
             _ => {}
         }
         was_there = is_there;
+
         if let Ok(Ok(())) = tokio::time::timeout(ASK_EVERY, hangups.changed()).await {
             portal.reload();
         }

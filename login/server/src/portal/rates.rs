@@ -32,6 +32,7 @@ impl Rates {
                 counts: HashMap::new(),
             };
         }
+
         let own = Some(caller.into()).filter(|own| {
             self.counts.len() < MOST_NETWORKS || self.counts.contains_key(&(Some(*own), audience))
         });

@@ -197,7 +197,7 @@ impl Portal {
         }
     }
 
-    /// The verifier makes an event of it.
+    /// Reports a request for the wrong host to the verifier, which records an event.
     pub(super) async fn report_host(&self, host: &str, caller: IpAddr) -> Option<()> {
         let request = Request::post(WRONG_HOST_PATH).header(PEER, caller.to_string());
         let (settings, request) = (
@@ -220,6 +220,7 @@ impl Portal {
         let asking = self.upstream.ask(&settings.config.verifier_socket, request);
         let reply = tokio::time::timeout(SITE_WITHIN, asking).await.ok()?.ok()?;
         let site: Arc<Site> = Arc::new(serde_json::from_slice(reply.body()).ok()?);
+
         let before = lock(&self.site).replace(Arc::clone(&site));
         // Only now do we know which name the certificate must have.
         if before.is_none_or(|old| (&old.issuer, &old.page) != (&site.issuer, &site.page)) {

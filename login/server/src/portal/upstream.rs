@@ -17,12 +17,12 @@ use crate::link::PING_PATH;
 
 /// While requests wait, the verifier is asked this often whether it still runs.
 const PING_EVERY: Duration = Duration::from_secs(2);
-/// Both together leave most of a challenge's 30 seconds for another machine.
+/// The interval and this timeout together leave most of a challenge's 30 seconds for another machine.
 const PONG_WITHIN: Duration = Duration::from_secs(5);
 
 type Connection = SendRequest<Full<Bytes>>;
 
-/// No more are open than requests were once in flight together.
+/// No more connections are open than requests were once in flight together.
 #[derive(Default)]
 pub(super) struct Upstream {
     idle: Mutex<Vec<(PathBuf, Connection)>>,
@@ -52,6 +52,7 @@ impl Upstream {
                 let is_silent = timeout(PONG_WITHIN, self.ask(socket, ping)).await.is_err();
                 *last = Some((Instant::now(), is_silent));
             }
+
             if last.is_some_and(|(_, is_silent)| is_silent) {
                 return;
             }
@@ -78,6 +79,7 @@ impl Upstream {
             if !is_new && (to != socket || connection.ready().await.is_err()) {
                 continue;
             }
+
             match connection.try_send_request(request).await {
                 Ok(reply) => {
                     let (head, body) = reply.into_parts();

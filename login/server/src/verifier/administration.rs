@@ -1,4 +1,4 @@
-//! What only an administrator can order through the console's socket. [`login::administration`] decides each order.
+//! What only an administrator can request through the console's socket. [`login::administration`] decides each request.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -72,7 +72,7 @@ pub struct Application {
 #[derive(Serialize, Deserialize)]
 pub struct Credentials {
     pub issuer: Origin,
-    /// Only if the order has made one.
+    /// The new client secret, if the request has generated one.
     pub secret: Option<Secret>,
     pub warnings: Vec<String>,
 }
@@ -92,6 +92,7 @@ pub(super) enum Answer {
 
 pub(super) fn carry_out(context: &Context, badge: Badge<'_>, order: Order) -> Result<Answer> {
     context.on_store(|login| login.expect_administrator(badge))?;
+
     let settings = &context.settings;
     Ok(match order {
         Order::Groups => Answer::Groups(context.on_store(|login| login.groups())?),
@@ -159,9 +160,11 @@ fn order_app(
         })?));
         Ok(())
     };
+
     let stepped = context.noting(block_in_place(|| {
         context.verifier.step(Occasion::Order(&make), None)
     }));
+
     match (made.take(), stepped) {
         (Some(ordered), Ok(())) => Ok(ordered),
         (Some(ordered), Err(error)) => {

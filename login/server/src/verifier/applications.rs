@@ -51,6 +51,7 @@ pub(super) async fn answer(call: &Call, route: &Route) -> Reply {
     } else {
         with(nothing(405), ALLOW, methods)
     };
+
     if for_scripts {
         with(
             with(answer, ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
@@ -102,6 +103,7 @@ async fn serve(call: &Call, endpoint: Endpoint, form: &Form) -> Result<Reply> {
         Endpoint::Radius => return radius(call, form),
         Endpoint::Discovery => applications::discovery(settings),
     };
+
     Ok(json_reply(200, &answer))
 }
 
@@ -122,6 +124,7 @@ async fn verification(call: &Call) -> Result<Value> {
     let app = applications::caller_with_secret(call.settings(), call.header("authorization"))?;
     let order: Order = serde_json::from_slice(&call.body)
         .map_err(|error| Error::Mistake(format!("expected JSON with userId: {error}")))?;
+
     let expires = order
         .expiration
         .map(|text| OffsetDateTime::parse(&text, &Rfc3339).map(OffsetDateTime::unix_timestamp))
@@ -143,6 +146,7 @@ async fn verification(call: &Call) -> Result<Value> {
             Error::Mistake("expiration must be a time such as 2030-01-31T12:00:00Z".to_owned())
         })?,
     };
+
     let number = (order.delivery.as_deref() == Some("sms")).then(|| {
         call.context.expect_sms()?;
         let number = order
@@ -153,6 +157,7 @@ async fn verification(call: &Call) -> Result<Value> {
         PhoneNumber::try_from(number).map_err(|why| Error::Mistake(format!("phoneNumber: {why}")))
     });
     let number = number.transpose()?;
+
     let (invitation, text) = call.context.decide(|login| {
         login.atomically(|| {
             let invitation = login.invite_verified(app, &verified)?;
@@ -163,6 +168,7 @@ async fn verification(call: &Call) -> Result<Value> {
             Ok((invitation, text))
         })
     })?;
+
     if let Some((number, text)) = number.zip(text)
         && !call.context.send_sms(&number, text).await
     {
@@ -178,10 +184,12 @@ fn verify_signature(call: &Call) -> Result<Reply> {
         signature: Signature,
         timestamp: u32,
     }
+
     let app = applications::caller_with_secret(call.settings(), call.header("authorization"))?;
     let order: Order = call.json().map_err(|_| {
         Error::Mistake("expected JSON with the client's signature and its timestamp".to_owned())
     })?;
+
     let verified = call
         .context
         .decide(|login| login.stock_verify(app, order.signature, order.timestamp));
@@ -199,6 +207,7 @@ fn verify_signature(call: &Call) -> Result<Reply> {
         Err(Error::Refused(refusal)) => (refusal.status(), refusal),
         Err(error) => return Err(error),
     };
+
     Ok(json_reply(
         status,
         &json!({ "error": refusal.code(), "error_description": refusal.to_string() }),
@@ -208,6 +217,7 @@ fn verify_signature(call: &Call) -> Result<Reply> {
 /// Accepts the form or the JSON from FreeRADIUS's `rest` module, which treats 204 as yes and 401 as no.
 fn radius(call: &Call, form: &Form) -> Result<Reply> {
     let app = applications::caller_with_secret(call.settings(), call.header("authorization"))?;
+
     let json: Value = call.json().unwrap_or_default();
     let [name, password] = ["User-Name", "User-Password"].map(|name| {
         json[name]["value"][0]
@@ -218,6 +228,7 @@ fn radius(call: &Call, form: &Form) -> Result<Reply> {
     let (name, password) = name
         .zip(password)
         .ok_or(OAuth::InvalidRequest.because("expected User-Name and User-Password"))?;
+
     match call
         .context
         .decide(|login| login.redeem_password(app, name, &Secret(password.to_owned())))
@@ -233,12 +244,14 @@ fn failure(error: &Error) -> Reply {
         Error::Mistake(description) => (OAuth::InvalidRequest, description.as_str()),
         _ => (OAuth::TemporarilyUnavailable, "try again later"),
     };
+
     let say = |status| {
         json_reply(
             status,
             &json!({ "error": kind.code(), "error_description": description }),
         )
     };
+
     match kind {
         OAuth::InvalidClient => with(say(401), WWW_AUTHENTICATE, "Basic realm=\"login\""),
         OAuth::NoToken => with(say(401), WWW_AUTHENTICATE, "Bearer"),

@@ -19,7 +19,7 @@ use tokio::net::UnixStream;
 use super::Config;
 use super::operator::Order;
 
-/// Sends an order, and returns its result.
+/// Sends a request to the verifier, and returns its result.
 pub fn ask<T: DeserializeOwned>(config: &Config, order: &Order) -> Result<T> {
     let mut body = Vec::new();
     wait(ask_into(&config.operator_socket, order, &mut body))??.map_err(failed)?;
@@ -48,6 +48,7 @@ async fn ask_into(socket: &Path, order: &Order, out: &mut impl Write) -> Result<
     let request = Request::post("/")
         .body(serde_json::to_vec(order).map_err(failed)?.into())
         .map_err(failed)?;
+
     // An import has to wait for all its mails to be sent, and a backup or a list takes as long as the database is large.
     let patience = match order {
         Order::Import { .. } | Order::Backup | Order::List => Duration::MAX,
@@ -61,6 +62,7 @@ async fn ask_into(socket: &Path, order: &Order, out: &mut impl Write) -> Result<
         )
         .await?
     };
+
     asking.await.map_err(|error| {
         failed(format!(
             "no verifier answers on {}: {error}",
@@ -112,6 +114,7 @@ async fn receive(
             "restart the verifier after an upgrade, since 0.4.0 takes only 64 MiB",
         )));
     }
+
     if head.status != 200 {
         let exit = if head.status == 409 {
             Exit::Refused
@@ -124,6 +127,7 @@ async fn receive(
             String::from_utf8_lossy(&text).into_owned(),
         )));
     }
+
     while let Some(frame) = body.frame().await {
         let data = frame
             .map_err(io::Error::other)?

@@ -64,6 +64,7 @@ impl Call {
                 })
                 .map(|(_, value)| Secret(value.to_owned()))
         };
+
         Browser {
             marks: named(|name| name.starts_with(MARK))
                 .take(MOST_MARKS)
@@ -91,7 +92,8 @@ impl Call {
         with(reply, SET_COOKIE, &cookie)
     }
 
-    /// A broken portal may have left a forged page in the browser's cache. Emptying it is slow, so ask once an epoch.
+    /// A compromised portal may have left a forged page in the browser's cache. Emptying it is slow, so ask once an
+    /// epoch.
     pub(super) fn clear_cache_once(&self, reply: Reply, epoch: Epoch) -> Reply {
         let epoch = epoch.to_string();
         if cookies(&self.head.headers)
@@ -99,6 +101,7 @@ impl Call {
         {
             return reply;
         }
+
         self.set_cookie(
             clearing_cache(reply),
             CLEARED,

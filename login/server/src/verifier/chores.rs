@@ -1,4 +1,4 @@
-//! What a verifier does once a minute. Each chore has its own loop, so a long list of permits delays nothing else.
+//! The jobs that a verifier runs once a minute. Each has its own loop, so a long list of permits delays nothing else.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ const EVERY: Duration = Duration::from_secs(60);
 /// The interval until a D-TA first answers. Also the minimum time between two rounds.
 const SOON: Duration = Duration::from_secs(1);
 
-/// Each chore logs its own failure, and is tried again in the next round.
+/// Starts the jobs. Each logs its own failure, and is tried again in the next round.
 pub(super) fn start(verifier: &Arc<Verifier>) {
     tokio::spawn(stock_up(Arc::clone(verifier)));
     tokio::spawn(repeat(Arc::clone(verifier), "", Context::attend));
@@ -23,7 +23,7 @@ pub(super) fn start(verifier: &Arc<Verifier>) {
     tokio::spawn(make_refunds(Arc::clone(verifier)));
 }
 
-/// The pause between two rounds of a chore that calls the D-TAs.
+/// The pause between two rounds of a job that calls the D-TAs.
 pub(super) async fn rest(wake: &mut watch::Receiver<()>, may_be_long: bool) {
     sleep(SOON).await;
     if may_be_long {
@@ -57,7 +57,7 @@ async fn follow_groups(verifier: Arc<Verifier>) {
     }
 }
 
-/// A device may be locked until its try comes back, so this looks every second.
+/// A device may be locked until its attempt is refunded, so this checks every second.
 async fn make_refunds(verifier: Arc<Verifier>) {
     loop {
         if verifier.database.owes_refunds() {
@@ -79,6 +79,7 @@ fn sweep(context: &Context) -> Result<()> {
     if !context.verifier.works_for_all() {
         return Ok(());
     }
+
     context.on_store(|login| {
         login.tidy_up(name, false)?;
         match login.lease("sweep", name)? {

@@ -171,7 +171,7 @@ impl Database {
         self.connections.get()
     }
 
-    /// Whether every public CA, and every CA of the system, can vouch for a server.
+    /// Whether every public CA, and every CA of the system, can certify a server.
     pub fn trusts_any_ca(&self) -> bool {
         let address = self.url.parse::<sql::Address>();
         self.ca_file.is_none() && address.is_ok_and(|address| address.uses_tls())
@@ -182,6 +182,7 @@ impl Database {
             .url
             .parse()
             .map_err(|why| Error::new(Exit::Usage, format!("the database's URL: {why}")))?;
+
         let read = |path| files::read_text(path, base::text::LONGEST_FILE);
         let read_password = |path| files::read_secret(path, 1_024).and_then(|_| read(path));
         let password = self
@@ -196,9 +197,11 @@ impl Database {
                 "the database's password file must have exactly one line",
             ));
         }
+
         let key = "database.ca_file";
         let ca = (self.ca_file.as_deref()).map(|path| read_certificates(Pem { key, path }));
         let ca = ca.transpose()?.as_deref().map(pem_of);
+
         sql::Server::new(
             &address,
             password,
@@ -415,6 +418,7 @@ impl Config {
                 .with_remedy(remedy)
             })
         };
+
         let keys = IdTokenKeys(self.id_token_keys.iter().map(read).collect::<Result<_>>()?);
         match self
             .app
@@ -441,6 +445,7 @@ impl Config {
             return Err(format!("`url` in `[database]`: {why}"));
         }
         monitor::check(self.monitor_listen, self.monitor_callers.as_deref())?;
+
         let mistakes = [
             (self.pin_digits.get() < 4, "`pin_digits` must be 4 to 8"),
             (
@@ -471,6 +476,7 @@ impl Config {
                 "`stock_clients` needs `stock_customer` and `stock_server_share`",
             ),
         ];
+
         match mistakes.iter().find(|(is_made, _)| *is_made) {
             Some((_, mistake)) => Err((*mistake).to_owned()),
             None => App::check_all(&self.app),
@@ -507,6 +513,7 @@ impl Config {
         let Some(old) = &self.previous else {
             return Ok(None);
         };
+
         let until = (Seconds::from(old.last_day.day_number()) + 1) * DAY;
         let is_over = super::now() >= until;
         let files = (&old.customer, &old.server_share);
@@ -528,6 +535,7 @@ impl Config {
             let is_needed = !is_over || old_key.is_some();
             return Ok(is_needed.then(|| (previous(pinned.master, old_key), None)));
         }
+
         if is_over {
             return Ok(None);
         }
@@ -554,6 +562,7 @@ impl<'a> Pinned<'a> {
             Error::new(Exit::Usage, error).with_remedy(remedy)
         })?;
         let mistake = |what: &str| failed(format!("{}: {what}", customer.display()));
+
         let pins = config
             .dtas
             .iter()
@@ -565,6 +574,7 @@ impl<'a> Pinned<'a> {
                 ))),
             })
             .collect::<Result<Vec<_>>>()?;
+
         Config::expect_people(&config)?;
         if suite == Suite::Milagro && pins.len() < 2 {
             return Err(mistake("MIRACL's client needs at least two D-TAs"));
@@ -582,6 +592,7 @@ impl<'a> Pinned<'a> {
                 ))
                 .remedy_is("fetch it with `dta request server-share --config FILE --out FILE`")
             })?;
+
         Ok(Self {
             file: customer,
             config,
@@ -599,7 +610,7 @@ impl<'a> Pinned<'a> {
 /// A configuration with all its files loaded. A request keeps the one that it started with.
 pub struct Loaded {
     pub config: Config,
-    /// Without applications: the site decides on those.
+    /// The settings without the applications, which come from the registry in the database.
     pub(crate) settings: Settings,
     /// A digest of each setting that must be the same on all machines, by its name.
     pub(super) digests: BTreeMap<String, String>,
@@ -608,9 +619,9 @@ pub struct Loaded {
     pub(super) accounts: Vec<Account>,
     previous_client: Option<Client>,
     pub(super) stock_client: Option<Client>,
-    /// For calls to applications.
+    /// The HTTP client for calls to applications.
     pub(super) agent: Agent,
-    /// With its media type.
+    /// The logo's media type and content.
     pub(super) logo: Option<(&'static str, Vec<u8>)>,
 }
 
@@ -670,6 +681,7 @@ impl Loaded {
             mails_per_hour: config.mails_per_hour.get(),
             require_proof: config.require_proof,
         };
+
         let mut loaded = Self {
             digests: BTreeMap::new(),
             server: config.database.as_ref().map(Database::server).transpose()?,
@@ -688,6 +700,9 @@ impl Loaded {
 
     /// A new key of [`Config`] does not compile until it stands in one of these three lists. A file counts by what it
     /// holds, and a command by whether there is one, since paths may differ between machines.
+    ///
+    /// Each digest covers the value's `Debug` output. Renaming one of those types or their fields makes this release
+    /// differ from earlier ones during an upgrade.
     fn digest_settings(&self) -> BTreeMap<String, String> {
         macro_rules! keys {
             (own: $($own:ident)+; alike: $($alike:ident)+; alike by: $($key:ident = $value:expr,)+) => {{
@@ -698,6 +713,7 @@ impl Loaded {
         fn shown(value: &impl Debug) -> String {
             digest(&format!("{value:?}"))
         }
+
         let (config, settings) = (&self.config, &self.settings);
         let named = |master: &Master| {
             (
@@ -706,6 +722,7 @@ impl Loaded {
             )
         };
         let desk = settings.help_desk.as_ref();
+
         let all = keys! {
             own: portal_socket portal_users operator_socket state_dir database monitor_listen monitor_callers app;
             alike: issuer pin_digits permits session_idle_minutes session_hours refresh_days site_name help_contact words
@@ -725,6 +742,7 @@ impl Loaded {
                 sms_command = config.sms_command.is_empty(),
                 help_desk = desk,
         };
+
         // A verifier of 0.4.0 lacks this key, and must not count as different for that during an upgrade.
         let is_usual = config.refresh_idle_days.get() == USUAL_IDLE_DAYS;
         let all = all
@@ -749,7 +767,7 @@ impl Loaded {
     }
 }
 
-/// Whether a URL of PostgreSQL in this text has one, outside comments.
+/// Whether a PostgreSQL URL in this text has a password, outside comments.
 fn has_a_password(text: &str) -> bool {
     let lines = text
         .lines()
@@ -758,6 +776,7 @@ fn has_a_password(text: &str) -> bool {
         line.split_once("://")
             .filter(|(scheme, _)| scheme.ends_with("postgres") || scheme.ends_with("postgresql"))
     });
+
     urls.any(|(_, rest)| {
         let url = rest.split([' ', '"', '\'']).next().unwrap_or_default();
         url.contains("password=")

@@ -1,4 +1,4 @@
-//! Finds the database for a configuration: opens it at a start, makes the first one, and restores a backup.
+//! Finds the database for a configuration: opens it at a start, creates the first one, and restores a backup.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::ffi::OsStrExt;
@@ -34,6 +34,7 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
         let files = fs::File::open(path.with_file_name(""))?;
         files.lock().map(|()| files)
     });
+
     let (database, found) = Database::open(
         place(loaded)?,
         &loaded.settings,
@@ -43,6 +44,7 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
     .map_err(explained)?;
     // Under the package's unit this fails, since /etc is read-only there. `dta setup` can write it.
     let _ = remember(directory, path);
+
     match found {
         Found::AsItWasLeft => {}
         Found::Nothing => tracing::warn!(
@@ -56,6 +58,7 @@ pub(super) fn open(loaded: &Loaded, path: &Path) -> Result<Database> {
         ),
         Found::OlderCopy => warn_of_older_copy(),
     }
+
     check_secret_files(&database, loaded)?;
     Ok(database)
 }
@@ -77,10 +80,11 @@ pub(super) fn check_secret_files(database: &Database, loaded: &Loaded) -> Result
 /// For a command while this machine's verifier is stopped: notes its request in the database itself.
 pub(super) fn note_request(path: &Path, note: base::Hash) -> Result {
     let loaded = Loaded::read(path)?;
-    // A login without a database judges nothing from before its first start.
+    // A login service without a database checks no request from before its first start.
     if loaded.server.is_none() && !Database::is_anchored(&loaded.config.state_dir) {
         return Ok(());
     }
+
     let (place, _owner) = (place(&loaded)?, give_back(&loaded.config.state_dir));
     let run = || {
         let (database, _) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
@@ -111,6 +115,7 @@ pub fn set_up(path: &Path, joins: bool) -> Result {
         }
         database.empty_log().map_err(explained)?;
     }
+
     match Database::is_anchored(directory) {
         true => remember(directory, path),
         false => Ok(()),
@@ -124,6 +129,7 @@ pub fn change_apps(loaded: &Loaded, change: AppChange<'_>, warn: fn(&str)) -> Re
         let before = known.apps();
         login.sync_apps(&mut known, change)?;
         login.remember_apps(&known)?;
+
         let settings = Settings {
             apps: known.apps(),
             ..loaded.settings.clone()
@@ -149,6 +155,7 @@ fn with_apps<T>(
     let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
     let operator = format!("uid {}", rustix::process::geteuid().as_raw());
     let origin = origin(Some(&operator), &own_name(loaded));
+
     let run = || {
         let (database, found) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
         if found == Found::OlderCopy {
@@ -159,6 +166,7 @@ fn with_apps<T>(
         login.sync_apps(&mut known, AppChange::None)?;
         work(&database, &login, known)
     };
+
     run().map_err(|error| match error {
         Error::Mistake(text) => base::error::refused(text),
         other => explained(other),
@@ -200,7 +208,7 @@ pub fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored>
     restore_in(place, loaded, backup, trust)
 }
 
-/// Restores a backup as a file in the empty `directory`, only to see whether it would do.
+/// Restores a backup as a file in the empty `directory`, only to see whether it can be restored.
 pub fn try_out(loaded: &Loaded, backup: &Path, trust: Trust, directory: &Path) -> Result<Restored> {
     let server = None;
     restore_in(Place { directory, server }, loaded, backup, trust)
@@ -218,6 +226,7 @@ fn restore_in(place: Place<'_>, loaded: &Loaded, backup: &Path, trust: Trust) ->
             Error::Forged(part) => format!("{part} is not as the verifier left it"),
             other => other.to_string(),
         };
+
         base::Error::new(
             Exit::Refused,
             format!("cannot restore {}: {why}", backup.display()),
@@ -254,6 +263,7 @@ fn place(loaded: &Loaded) -> Result<Place<'_>> {
         if directory.exists() {
             return Ok(());
         }
+
         // The verifier's user must be able to pass through the directories above, whatever root's umask is.
         let missing = directory.ancestors().skip(1);
         let missing = missing.take_while(|above| !above.as_os_str().is_empty() && !above.exists());
@@ -261,6 +271,7 @@ fn place(loaded: &Loaded) -> Result<Place<'_>> {
             fs::create_dir(above)?;
             fs::set_permissions(above, fs::Permissions::from_mode(0o755))?;
         }
+
         DirBuilder::new().mode(0o700).create(directory)?;
         // The server share is the verifier's.
         match other_owner(&loaded.config.server_share) {
@@ -268,6 +279,7 @@ fn place(loaded: &Loaded) -> Result<Place<'_>> {
             None => Ok(()),
         }
     };
+
     create().map_err(|error| failed(format!("cannot create {}: {error}", directory.display())))?;
     Ok(Place {
         directory,

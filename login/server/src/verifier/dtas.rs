@@ -25,7 +25,7 @@ use wire::api::RecipientHex;
 
 use super::state::Context;
 
-/// The lease is prolonged after so many permits, which take a few seconds.
+/// The lease is renewed after this many permits, which take a few seconds.
 const BETWEEN_PROLONGINGS: usize = 10_000;
 /// How long the status waits for a permit. A monitor usually gives up after ten seconds.
 const PROBE_WITHIN: Duration = Duration::from_secs(5);
@@ -33,11 +33,11 @@ const PROBE_WITHIN: Duration = Duration::from_secs(5);
 pub(super) enum TodaysPermit {
     NotNeeded,
     Given(Permit),
-    /// The permit is not in stock, and the D-TAs did not give it.
+    /// The permit is not stored, and the D-TAs did not give it.
     Missing,
 }
 
-/// Too few D-TAs give permits, so the stock is running out.
+/// Too few D-TAs give permits, so the stored ones are running out.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct PermitOutage {
     /// How many devices have no permit for today.
@@ -53,6 +53,7 @@ impl Context {
         if master.permits != PermitPolicy::Required {
             return Ok(());
         }
+
         let days = permit_days(client, Source::All).await?;
         let lease = self.on_store(|login| match login.are_permits_due(master.id, days)? {
             true => login.lease("permits", &self.verifier.name),
@@ -61,6 +62,7 @@ impl Context {
         let Some(lease) = lease else {
             return Ok(());
         };
+
         let fetching = async {
             for ahead in 0..days {
                 let (day, lacking) = self.on_store(|login| {
@@ -74,6 +76,7 @@ impl Context {
             }
             Ok(())
         };
+
         // Release the lease after a failure too: another machine may still reach the D-TAs.
         let fetched: Result<()> = fetching.await;
         fetched.and(self.on_store(|login| login.release(&lease)))
@@ -103,8 +106,8 @@ impl Context {
         let (today, lacking) =
             self.on_store(|login| Ok((login.today(), login.without_permit()?)))?;
 
-        // A gap in the stock, as after a restore, stops nobody if the D-TAs fill it. Only a request shows that they do,
-        // because a D-TA can answer and yet refuse permits.
+        // A gap in the stored permits, as after a restore, stops nobody if the D-TAs fill it. Only a request shows that
+        // they do, because a D-TA can answer and yet refuse permits.
         let is_outage = match lacking.first() {
             Some(&(master, device)) if !are_too_few && self.hearing.knows_revocations() => {
                 let probe = timeout(PROBE_WITHIN, self.try_for_permit(master, device, today));
@@ -125,13 +128,14 @@ impl Context {
         }
     }
 
-    /// The shares are sealed to the device, so neither this process nor a portal can open them.
+    /// Enrols a device. The shares are encrypted to it, so neither this process nor a portal can decrypt them.
     pub(super) async fn enrol(&self, order: &Enrol) -> Result<Shares> {
         let claim = |login: &Login<'_>| login.enrol(&order.code, &order.device, &order.label);
         // The real claim comes afterwards, so an unreachable D-TA does not use up the invitation's attempts.
         let trial = self.decide(|login| login.on_trial(|| claim(login)))?;
         let _only_one = Enrolling::begin(&self.verifier.enrolling, trial.invitation)?;
         let _place = self.place_for_shares(order.device.user())?;
+
         let (client, identity) = (&self.loaded.client, at_dta(order.device.id()));
         let recipient = RecipientHex::from_bytes(order.recipient.0);
         let device = client::ForDevice {
@@ -144,9 +148,11 @@ impl Context {
         };
         let shares = client.sealed_client_shares_for(&identity, recipient, device);
         let shares = shares.await.map_err(away)?;
+
         self.decide(claim)?;
         // Enrolments queue at the portal, and first logins do not. If this fails, the login asks again.
         let _ = self.permit(&order.device).await;
+
         let for_the_page = |share: client::SealedShare| SealedShare {
             dta: share.dta,
             commitment: Hex(share.commitment.to_compressed()),
@@ -156,6 +162,7 @@ impl Context {
             ciphertext: share.reply.ciphertext.into_bytes(),
         };
         let shares = shares.into_iter().map(for_the_page);
+
         let Some(group) = client.group() else {
             return Ok(Shares::All(shares.collect()));
         };
@@ -176,7 +183,8 @@ impl Context {
         Ok(place)
     }
 
-    /// Every public request that calls a D-TA needs one. None waits for it, since that would hold a portal's turn too.
+    /// Every public request that calls a D-TA needs a reservation. None waits for one, since that would hold a slot in
+    /// the portal's queue too.
     fn place_at_dtas(&self, user: UserId) -> Result<Place<UserId>> {
         Ok(self
             .verifier
@@ -192,6 +200,7 @@ impl Context {
             .into_iter()
             .find(|(master, _)| master.id == key);
         let (master, client) = found.ok_or(Refusal::Removed)?;
+
         Permits::fetch(client, devices, day, Source::All, &mut |chunk: Permits| {
             self.on_store(move |login| {
                 for (dta, device) in chunk.refused {
@@ -207,7 +216,7 @@ impl Context {
 /// A part of the answer to a request for one day's permits.
 pub(super) struct Permits {
     given: Vec<(DeviceId, Hex<48>)>,
-    /// Each with the D-TA that has revoked it.
+    /// The revoked devices, each with the D-TA that has revoked it.
     pub(super) refused: Vec<(String, DeviceId)>,
 }
 
@@ -228,6 +237,7 @@ impl Permits {
             .permit_chunks(&identities, range, Which::Only, source)
             .await
             .map_err(away)?;
+
         loop {
             let chunk = match chunks.next().await {
                 Ok(Some(chunk)) => chunk.share,
@@ -242,6 +252,7 @@ impl Permits {
                 }
                 Err(error) => return Err(away(error)),
             };
+
             take(Self {
                 given: chunk
                     .permits

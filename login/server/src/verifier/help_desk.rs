@@ -1,5 +1,5 @@
-//! The console's socket: what a member of the help desk can order through it. [`login::help_desk`] decides each order,
-//! by the member's own access token.
+//! The console's socket: what a member of the help desk can request through it. [`login::help_desk`] decides each
+//! request, by the member's own access token.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,9 +18,9 @@ use super::state::Verifier;
 
 /// Room for an application with as many rules as it may have.
 pub(super) const LONGEST_ORDER: usize = 2 << 20;
-/// Of users or events in one answer, and of days.
+/// The limit on users, events or days in one response.
 pub(super) const MOST_ROWS: u16 = 500;
-/// The status of an order that needs a fresh PIN.
+/// The HTTP status for a request that needs a fresh PIN.
 pub const NEEDS_PIN: u16 = 428;
 
 /// A request's body.
@@ -28,7 +28,7 @@ pub const NEEDS_PIN: u16 = 428;
 #[serde(deny_unknown_fields)]
 pub struct Sent {
     pub order: Order,
-    /// Stands in for `[help_desk]` of `verifier.toml`, but only for a caller that could give an operator's orders anyway.
+    /// Stands in for `[help_desk]` of `verifier.toml`, but only for a caller that could use the operator socket anyway.
     pub help_desk: Option<HelpDesk>,
 }
 
@@ -37,7 +37,7 @@ pub struct Sent {
 pub enum Order {
     /// Returns a [`Membership`].
     Enter,
-    // These return what an operator's order of the same name does.
+    // These return what an operator's request of the same name does.
     Status,
     Days(u16),
     Search {
@@ -106,6 +106,7 @@ pub(super) async fn answer(
         let text = "the verifier does not recognise this order; restart it and the console after an upgrade";
         (500, text.to_owned())
     })?;
+
     let configured = verifier.context("").loaded.settings.help_desk.clone();
     let desk = configured.or(help_desk.filter(|_| is_an_operator));
     let desk = desk.ok_or((500, "verifier.toml has no `[help_desk]`".to_owned()))?;
@@ -114,6 +115,7 @@ pub(super) async fn answer(
         desk: &desk,
         token: &token,
     };
+
     carry_out(verifier, badge, order)
         .await
         .map_err(|error| match error {
@@ -137,6 +139,7 @@ async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> 
         .context("console")
         .decide(|login| login.member(badge))?;
     let context = &verifier.context(&format!("console {}", member.name));
+
     let reading = match order {
         Order::Enter => {
             let mut desk = badge.desk.clone();
@@ -194,11 +197,13 @@ async fn carry_out(verifier: &Arc<Verifier>, badge: Badge<'_>, order: Order) -> 
                     answer => Ok(answer),
                 };
             }
+
             if matches!(change, Change::Revoke { .. }) {
                 context.pay_revocations().await?;
             }
             operator::Order::Show(name)
         }
     };
+
     operator::carry_out(context, reading).await
 }

@@ -14,7 +14,7 @@ use crate::web::FORM;
 /// Any verifier may have ended a session, so each looks this often.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const TAKEN_WITHIN: Duration = Duration::from_secs(5);
-/// For one application, so that its backlog holds up no other for long.
+/// The limit for one application, so that its backlog holds up no other for long.
 const IN_A_ROUND: usize = 20;
 
 pub(super) async fn work(verifier: Arc<Verifier>) {
@@ -54,10 +54,12 @@ impl Context {
             address.parse().map_err(|_| "the address is no URL")?,
         );
         agent.calls_neighbours = app.plain_backchannel;
+
         let posting = agent.post(&url, FORM, format!("logout_token={}", token.0).into());
         let reply = timeout(TAKEN_WITHIN, posting)
             .await
             .map_err(|_| "no answer in 5 seconds")?;
+
         match reply.map_err(|error| error.to_string())?.status() {
             status if status.is_success() => Ok(()),
             status => Err(format!(

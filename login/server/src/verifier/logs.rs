@@ -72,7 +72,7 @@ pub struct Unchecked {
     pub why: String,
     /// Whether the log contradicts what the D-TA has shown before.
     pub is_refused: bool,
-    /// Whether the D-TA had too many requests, which is how a thief would keep the login from reading.
+    /// Whether the D-TA had too many requests, which is how an attacker would keep the login service from reading.
     #[serde(default)]
     pub is_crowded_out: bool,
 }
@@ -127,7 +127,7 @@ impl Context {
     async fn check_logs(&self) {
         let mut readers = BTreeMap::new();
         for (_, client) in self.loaded.masters() {
-            // A request whose note is late would look like a thief's.
+            // A request whose note is late would look like an attacker's.
             if block_in_place(|| client.write_late_notes()).is_err() {
                 return;
             }
@@ -138,12 +138,14 @@ impl Context {
                 readers.entry(reader.name()).or_insert(reader);
             }
         }
+
         let checked = join_all(readers.values().map(Reader::check)).await;
         let names = readers.values().map(|reader| reader.dta.to_owned());
         let unchecked = names
             .zip(checked)
             .filter_map(|(dta, outcome)| Some((dta, outcome?)));
         let unchecked = BTreeMap::from_iter(unchecked);
+
         let before = std::mem::replace(&mut *lock(&self.verifier.unchecked), unchecked.clone());
         for (dta, Unchecked { why, .. }) in unchecked.iter().filter(|(_, one)| one.is_refused) {
             if before.get(dta).is_none_or(|one| !one.is_refused) {
@@ -166,7 +168,6 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The name of its cursor.
     fn name(&self) -> String {
         format!("{} {}", self.authority, self.keyid)
     }
@@ -175,6 +176,7 @@ impl<'a> Reader<'a> {
         let read = self.read().await;
         let proved = self.client.prove_log(self.dta).await;
         let is_crowded_out = matches!(&read, Err(Stop::Dta(error)) if error.is_crowded_out());
+
         let (why, is_refused) = match (read, proved) {
             (Err(Stop::Dta(error)), _) if error.is_a_contradiction() => (error.why_unread(), true),
             // Reading goes on, so the cursor does not tell how long proving has failed.
@@ -204,6 +206,7 @@ impl<'a> Reader<'a> {
                 });
             }
         };
+
         let since = self.cursor().map_or_else(
             |_| now(),
             |(cursor, noted_since)| cursor.map_or(noted_since, |it| it.read_at),
@@ -227,10 +230,12 @@ impl<'a> Reader<'a> {
             dta,
             ..
         } = *self;
+
         let accepted = context.on_store(|login| login.accepted_logs::<AcceptedLog>())?;
         let log = accepted
             .get(&self.authority)
             .map_or(0, |accepted| accepted.since);
+
         let (mut stored, noted_since) = self.cursor()?;
         let mut from = match stored {
             Some(cursor) if cursor.log == log => cursor.next,
@@ -245,6 +250,7 @@ impl<'a> Reader<'a> {
                     .await?
             }
         };
+
         for _ in 0..MOST_PAGES {
             let page = client.log_page(dta, from, None).await?;
             // Only a verifier that has lost its evidence gets this far with a shorter log.
@@ -257,6 +263,7 @@ impl<'a> Reader<'a> {
             if is_known && now() - last_read < CONFIRM_EVERY {
                 break;
             }
+
             let read_at = if is_done { now() } else { last_read };
             let cursor = Cursor { log, next, read_at };
             let stretch = Stretch {
@@ -268,6 +275,7 @@ impl<'a> Reader<'a> {
                     .collect(),
                 news: page.news.into_iter().map(|news| self.news(news)).collect(),
             };
+
             let unknown = context.on_store(|login| login.compare_log(&stretch))?;
             if let Some(count @ 1..) = unknown {
                 tracing::error!(
@@ -276,11 +284,13 @@ impl<'a> Reader<'a> {
                     "somebody else has used the login's signing key; see `dta status LOGIN`"
                 );
             }
+
             if is_done || unknown.is_none() {
                 break;
             }
             (stored, from) = (Some(cursor), next);
         }
+
         Ok(())
     }
 

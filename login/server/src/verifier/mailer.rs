@@ -15,9 +15,9 @@ use tokio::process::Command;
 use super::state::{Context, Verifier, now};
 
 const SENT_WITHIN: Duration = Duration::from_secs(30);
-/// How often a mailer looks for a letter whose pause is over.
+/// How often a mailer looks for an email whose retry is due.
 const LOOK_EVERY: Duration = Duration::from_secs(20);
-/// How much of the command's complaint goes into the log, in bytes.
+/// How much of the command's standard error goes into the log, in bytes.
 const LONGEST_COMPLAINT: usize = 1_000;
 
 pub(super) const MAILERS: [Duty; 4] = [
@@ -32,13 +32,14 @@ pub(super) async fn work(verifier: Arc<Verifier>, duty: Duty) {
     let mut post = verifier.post.subscribe();
     loop {
         let context = verifier.context("mailer");
-        // The store logs its own failures, and the letter comes again.
+        // The store logs its own failures, and the email is retried.
         let next =
             (verifier.works_for_all()).then(|| context.on_store(|login| login.next_mail(duty)));
         let Some(Ok(Some((letter, mail)))) = next else {
             let _ = tokio::time::timeout(LOOK_EVERY, post.changed()).await;
             continue;
         };
+
         if context.send(&mail).await {
             let _ = context.on_store(|login| login.mailed(&[letter]));
         }
@@ -61,12 +62,14 @@ impl Context {
         let Some((program, arguments)) = self.loaded.config.sms_command.split_first() else {
             return false;
         };
+
         let sent = hand_over(
             program,
             &[arguments, &[number.as_str().to_owned()]].concat(),
             text,
         )
         .await;
+
         let failure = sent
             .err()
             .map(|error| error.to_string().replace(&number.as_str()[1..], "..."));
@@ -83,11 +86,13 @@ impl Context {
         let Some((program, arguments)) = config.mail_command.split_first() else {
             return false;
         };
+
         let from = config
             .mail_from
             .clone()
             .unwrap_or_else(|| Sender::at(config.page()));
         let sent = hand_over(program, arguments, mail.message(&from, now())).await;
+
         self.verifier
             .mails
             .with_label_values(&[if sent.is_ok() { "sent" } else { "failed" }])
@@ -117,6 +122,7 @@ async fn run(program: &str, arguments: &[String], message: Secret) -> io::Result
         .take()
         .zip(child.stderr.take())
         .expect("both are pipes");
+
     // A child of the command may keep the pipe open, so nothing waits long for its end.
     let listening = tokio::spawn(async move {
         let (mut said, mut part) = (Vec::new(), [0; LONGEST_COMPLAINT]);
@@ -128,12 +134,14 @@ async fn run(program: &str, arguments: &[String], message: Secret) -> io::Result
         }
         said
     });
+
     let written = input.write_all(message.0.as_bytes()).await;
     drop(input);
     let status = child.wait().await?;
     if status.success() {
         return written;
     }
+
     let said = tokio::time::timeout(Duration::from_secs(5), listening).await;
     let said = said.ok().and_then(Result::ok).unwrap_or_default();
     Err(io::Error::other(format!(
@@ -150,6 +158,7 @@ fn without_codes(text: &str) -> String {
         word.split(|c: char| !(c.is_ascii_uppercase() || c.is_ascii_digit()))
             .any(is_code)
     };
+
     let words = text
         .split_whitespace()
         .map(|word| if has_code(&word) { "..." } else { word });

@@ -33,6 +33,7 @@ pub(super) async fn answer(call: &Call) -> Reply {
             &json!({ "error": code(call.route().1, refusal), "info": refusal.to_string(), "context": {} }),
         ),
     };
+
     let is_known = |origin: &&str| {
         call.settings()
             .stock_apps()
@@ -41,6 +42,7 @@ pub(super) async fn answer(call: &Call) -> Reply {
             .map(|url| url.origin())
             .any(|known| known.is_tuple() && known.ascii_serialization() == *origin)
     };
+
     match call.header("origin").filter(is_known) {
         Some(origin) => with(
             with(reply, ACCESS_CONTROL_ALLOW_ORIGIN, origin),
@@ -58,11 +60,13 @@ async fn route(call: &Call) -> Result<Value> {
         ("POST", _) => {}
         _ => return Err(Refusal::NotFound.into()),
     }
+
     let app = call
         .header("x-miracl-cid")
         .and_then(|id| call.settings().stock_apps().find(|app| app.id == id))
         .ok_or(Refusal::UnknownApplication)?;
     let (context, body) = (&call.context, Members(call.json()?));
+
     Ok(match call.route().1 {
         "/verification/confirmation" => {
             let token = context
@@ -116,6 +120,7 @@ fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
         body.secret("activationToken")?,
         body.bytes("publicKey")?,
     );
+
     let made = call.context.decide(|login| {
         login.stock_register(
             name,
@@ -124,6 +129,7 @@ fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
             body.text("deviceName").unwrap_or_default(),
         )
     })?;
+
     let (settings, voucher) = (call.settings(), made.voucher.as_deref().unwrap_or_default());
     let urls = ["first", "rest"].map(|part| {
         format!(
@@ -131,6 +137,7 @@ fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
             settings.page
         )
     });
+
     Ok(json!({
         "mpinId": made.mpin_id,
         "projectId": app.id,
@@ -141,13 +148,14 @@ fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
     }))
 }
 
-/// The client adds exactly two shares: the first D-TA's, and the sum of the rest. It cannot open sealed ones.
-/// In a group the two requests might meet different members, so the first gets a constant and the second all the rest.
+/// The client adds exactly two shares: the first D-TA's, and the sum of the rest. It cannot decrypt encrypted ones. In
+/// a group the two requests might meet different members, so the first gets a constant and the second all the rest.
 async fn share(call: &Call) -> Result<Value> {
     let query = call.query();
     let Some(voucher) = query.get("voucher") else {
         return Ok(json!({ "dvsClientSecret": NO_SHARE }));
     };
+
     let (device, user) = call.context.decide(|login| login.stock_shares(voucher))?;
     let _place = call.context.place_for_shares(user)?;
     let client = call
@@ -158,6 +166,7 @@ async fn share(call: &Call) -> Result<Value> {
         .ok_or(Refusal::NotFound)?;
     let (identity, is_first) = (&at_dta(device), query.get("part") == Some("first"));
     let fetch = |source| client.client_share(identity, Which::Only, source);
+
     let share = match client.group() {
         Some(_) if is_first => ClientShare::first_of_two(),
         Some(_) => {
@@ -174,6 +183,7 @@ async fn share(call: &Call) -> Result<Value> {
             ClientShare::combine(&shares).map_err(|_| Refusal::Unavailable)?
         }
     };
+
     Ok(json!({ "dvsClientSecret": hex::encode(share.encode(Encoding::Milagro)) }))
 }
 

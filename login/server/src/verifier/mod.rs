@@ -75,6 +75,7 @@ pub fn run(file: PathBuf) -> Result {
     let (hangup, hangups) = watch::channel(());
     process::begin(move || hangup.send_replace(()))?;
     crate::web::use_proxy_beside(&file);
+
     let verifier = Verifier::open(file)?;
     // On PostgreSQL it has many busy threads: one for each decision in progress.
     process::allow_huge_pages(verifier.database.is_shared());
@@ -97,6 +98,7 @@ async fn serve(
         config.monitor_listen,
         Arc::clone(&verifier),
     ));
+
     // The kernel identifies the caller, so the portals' users need no common group.
     let portals = BoundSocket::bind_with(&config.portal_socket, 0o666)?;
     let operators = BoundSocket::bind_with(&config.operator_socket, 0o600)?;
@@ -118,14 +120,17 @@ async fn serve(
         tokio::spawn(mailer::work(Arc::clone(&verifier), duty));
     }
     tokio::spawn(logouts::work(Arc::clone(&verifier)));
+
     process::notify_ready();
     tracing::info!("ready");
+
     let reloading = Arc::clone(&verifier);
     tokio::spawn(async move {
         while hangups.changed().await.is_ok() {
             let _logged = reloading.reload(None, None).await;
         }
     });
+
     tokio::join!(
         accept(portals, &shutdown, |stream| serve_portal(
             Arc::clone(&verifier),
@@ -141,6 +146,7 @@ async fn serve(
             stream
         ))
     );
+
     process::notify_stopping();
     // The others find out by themselves if this fails, and the next start replays the log.
     let _ = verifier.context("").on_store(|login| {
@@ -164,6 +170,7 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
             stream = socket.accept() => drop(open.spawn(serve(stream))),
         }
     }
+
     drop(socket);
     if timeout(DRAIN_WITHIN, open.join_all()).await.is_err() {
         tracing::warn!("cut off requests that did not finish in time");
@@ -177,6 +184,7 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shu
         Ok(uid) => uid,
         Err(error) => return tracing::warn!(%error, "refused a portal; see `portal_users`"),
     };
+
     let end = async {
         tokio::select! {
             () = shutdown.requested() => {}
@@ -184,11 +192,13 @@ async fn serve_portal(verifier: Arc<Verifier>, stream: UnixStream, shutdown: Shu
             _ = wake.wait_for(|()| !allowed().has(uid)) => {}
         }
     };
+
     let copy = stream.as_fd().try_clone_to_owned();
     let copy = copy.map(std::os::unix::net::UnixStream::from);
     // A verifier that was frozen finds requests that the portal has given up. Their codes and refresh tokens may have
     // been used elsewhere since, and would now look stolen. Even an empty write fails once the portal has hung up.
     let is_given_up = || copy.as_ref().is_ok_and(|mut copy| copy.write(&[]).is_err());
+
     serve_until(stream, LONGEST_BODY, end, |head, body| async {
         match is_given_up() {
             true => refusal_reply(Refusal::Unavailable),
@@ -220,6 +230,7 @@ async fn serve_console(verifier: Arc<Verifier>, stream: UnixStream) {
         Ok(uid) => uid,
         Err(error) => return tracing::warn!(%error, "refused a console; see `help_desk.users`"),
     };
+
     let (verifier, is_an_operator) = (&verifier, AllowedUsers::own_and(&[]).has(uid));
     serve_one(stream, help_desk::LONGEST_ORDER, |head, body| async move {
         let field = head.headers.get(AUTHORIZATION);
@@ -259,12 +270,14 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
         .get(PEER)
         .and_then(|field| field.to_str().ok())
         .filter(|text| text.parse::<std::net::IpAddr>().is_ok());
+
     verifier.catch_up();
     let call = Call {
         context: verifier.context(peer.unwrap_or_default()),
         head,
         body,
     };
+
     let (settings, (_, path)) = (call.settings(), call.route());
     match Part::of(path) {
         Some(part @ (Part::Navigation | Part::Api)) => people::answer(&call, part).await,

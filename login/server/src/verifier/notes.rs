@@ -15,7 +15,7 @@ use super::operator::{Order, UNKNOWN_ORDER};
 use super::state::Verifier;
 use super::{Config, ask, database};
 
-/// Weak, because the verifier owns the clients that own this.
+/// Records the verifier's own requests. The reference is weak, because the verifier owns the clients that own this.
 struct Own(Weak<Verifier>);
 
 impl Notebook for Own {
@@ -36,6 +36,7 @@ impl Verifier {
         for (_, client) in loaded.masters() {
             client.keep_notes_in(Arc::new(Own(Arc::downgrade(self))));
         }
+
         let keyids = loaded
             .masters()
             .into_iter()
@@ -44,7 +45,7 @@ impl Verifier {
     }
 }
 
-/// The notebook of a command that uses a login's files.
+/// Records the requests of a command that uses a login service's files: through the verifier, or else in its database.
 pub struct ThroughVerifier {
     /// `verifier.toml`
     path: PathBuf,
@@ -78,8 +79,9 @@ impl Notebook for ThroughVerifier {
         let Err(unasked) = ask::<()>(&self.config, &order) else {
             return Ok(());
         };
+
         match causes(&unasked) {
-            // The site judges nothing while such a verifier runs.
+            // The login service raises no alarm over an ordinary request while such a verifier runs.
             why if why.contains(UNKNOWN_ORDER) => Ok(()),
             why if unasked.exit() == Exit::Refused => Err(why),
             _ => {

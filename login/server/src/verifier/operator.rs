@@ -1,4 +1,4 @@
-//! What an operator can order through the operator socket, and what each order returns.
+//! What an operator can request through the operator socket, and what each request returns.
 
 use std::fs::File;
 
@@ -30,7 +30,7 @@ use super::state::{Context, Status};
 
 /// Room for the JSON of any list within the limits of `login::roster`, even if every character needs an escape.
 pub(crate) const LONGEST_ORDER: usize = 1 << 30;
-/// What every release answers to an order that it does not know.
+/// What every release answers to a request that it does not know.
 pub const UNKNOWN_ORDER: &str =
     "the verifier does not recognise this command; restart it after an upgrade";
 const NO_ADMINISTRATOR: &str = "no administrator gets into the console; that takes an enabled user with a device, who is in `help_desk.admin_group` and in a group of the console's application";
@@ -87,7 +87,7 @@ pub enum Order {
     /// Returns the user as they were.
     Remove(String),
     Change(Person),
-    /// The same, and then adds and removes single groups.
+    /// Changes the user, and then adds and removes single groups.
     Regroup {
         person: Person,
         join: Vec<String>,
@@ -126,7 +126,7 @@ pub enum Order {
         delivery: Delivery,
         force: bool,
         dry_run: bool,
-        /// See [`List::spared`]. An earlier release refuses the order, since it would disable these users.
+        /// See [`List::spared`]. An earlier release refuses the request, since it would disable these users.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         spared: Option<Vec<Person>>,
     },
@@ -165,7 +165,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// A verifier whose signing key is not the site's would make invitations that no other takes.
+    /// A verifier whose signing key is not the instance's would create invitations that no other accepts.
     fn needs_the_sites_key(&self) -> bool {
         matches!(
             self,
@@ -176,7 +176,7 @@ impl Order {
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Apps {
-    /// Those in force.
+    /// The applications in force.
     pub apps: Vec<App>,
     /// The ids for which this machine's tables say something else.
     pub differing: Vec<String>,
@@ -240,7 +240,7 @@ impl Owner {
             .map_or(&[], |known| &known.through_help_desk)
     }
 
-    /// For an order that holds only while the user is as shown.
+    /// The version to name in a request that should apply only while the user is as shown.
     pub fn version(&self) -> Option<&str> {
         Some(&self.provenance.as_ref()?.version)
     }
@@ -278,7 +278,7 @@ pub(super) enum Answer {
     Membership(Membership),
     Warnings(Vec<String>),
     Administration(super::administration::Answer),
-    /// With its length.
+    /// The backup file and its length.
     #[serde(skip)]
     Backup(File, u64),
     /// JSON that is too long to keep in memory.
@@ -434,6 +434,7 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
                     login.atomically(|| login.invite(login.add(&person)?.id, life, by_mail))?;
                 login.sharing_with(&made.user).map(|others| (made, others))
             })?;
+
             let changes = Changes {
                 warnings: others
                     .iter()
@@ -455,6 +456,7 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
                 let made = login.invite(login.named(&name)?.id, life, false)?;
                 login.text_message(&made, false).map(|text| (made, text))
             })?;
+
             let is_sent = context.send_sms(&number, text).await;
             let (expires, url) = (made.expires, (!is_sent).then_some(made.url));
             let invited = Invited {
@@ -464,6 +466,7 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
                 url,
                 mail_failed: !is_sent,
             };
+
             let changes = Changes {
                 warnings: Vec::from_iter(context.invitation_warning().await),
                 ..Changes::default()
@@ -492,12 +495,14 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
                 force,
                 spared: spared.as_deref(),
             };
+
             if dry_run {
                 return Ok(Answer::Outcome(Outcome {
                     changes: context.on_store(|login| login.changes_by(list))?,
                     invitations: Vec::new(),
                 }));
             }
+
             let lease = context.on_store(|login| login.begin_import(&context.verifier.name))?;
             let importing = async {
                 let made = context.on_store(|login| login.import(&lease, list, delivery))?;
@@ -507,7 +512,8 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
                     .map(|()| answer)
             };
             let answer = importing.await;
-            // Otherwise it runs out by itself.
+
+            // If this fails, the lease runs out by itself.
             let _ = context.on_store(|login| login.release(&lease));
             answer?
         }
@@ -538,6 +544,7 @@ fn compare(context: &Context, how: fn(&KnownApps, &[App], bool) -> Comparison) -
         let (loaded, _) = verifier
             .read_again()
             .map_err(|error| Error::Mistake(base::error::causes(&error)))?;
+
         let standing = lock(&verifier.standing);
         let is_alone = standing.recent.iter().all(|one| one.name == verifier.name);
         Ok(Answer::Comparison(how(
@@ -560,6 +567,7 @@ async fn resume(context: &Context) -> Result<Status> {
             "no restore is waiting for a D-TA; see `dta status LOGIN`".to_owned(),
         ));
     }
+
     tracing::warn!(
         ?unheard,
         by = context.address,
@@ -579,6 +587,7 @@ fn list(context: Context) -> Result<Answer> {
                 let end: &[u8] = if before == b'[' { b"[]" } else { b"]" };
                 return Some((end.to_vec(), None));
             };
+
             let (next, mut text) = (
                 context.on_store(|login| login.owners(Some(last))).ok()?,
                 Vec::new(),
@@ -591,6 +600,7 @@ fn list(context: Context) -> Result<Answer> {
         };
         std::future::ready(part())
     });
+
     Ok(Answer::Parts(parts.boxed()))
 }
 
@@ -651,6 +661,7 @@ pub(super) async fn deliver(
                 unreached.push(user.id);
             }
         }
+
         invitations.push(Invited {
             name: user.name,
             email: user.email,
@@ -659,6 +670,7 @@ pub(super) async fn deliver(
             mail_failed: letter.is_some() && !is_sent,
         });
     }
+
     if let Some(lease) = lease {
         context.on_store(|login| login.not_reached(lease, &unreached))?;
     }

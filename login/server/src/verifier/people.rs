@@ -83,6 +83,7 @@ pub(super) async fn answer(call: &Call, part: Part) -> Reply {
         _ => api(call).await,
     };
     let reply = reply.unwrap_or_else(|error| refusal_reply(error.refusal()));
+
     let epoch = *lock(&call.context.verifier.epoch);
     match epoch {
         Some(epoch) => call.clear_cache_once(reply, epoch),
@@ -96,10 +97,12 @@ fn navigate(call: &Call) -> Result<Reply> {
     if destination.is_some_and(|into| ["iframe", "frame", "embed", "object"].contains(&into)) {
         browser.session = None;
     }
+
     let wants_a_page = call
         .header("accept")
         .is_some_and(|kinds| kinds.contains("text/html"));
     let is_seen = destination.map_or(wants_a_page, |into| into == "document");
+
     let form = match (call.route(), call.head.uri.query()) {
         ((_, "/device"), _) => {
             let query = call.query();
@@ -124,6 +127,7 @@ fn navigate(call: &Call) -> Result<Reply> {
         (("POST", path), _) => return Ok(from_this_site(call, path)),
         _ => return Err(Refusal::Malformed.into()),
     };
+
     if call.route().1 == "/logout" {
         return Ok(see_other(
             &call
@@ -132,6 +136,7 @@ fn navigate(call: &Call) -> Result<Reply> {
                 .0,
         ));
     }
+
     let new_mark = browser.marks.is_empty().then(Secret::long);
     browser.marks.extend(new_mark.clone());
     let reply = send_on(
@@ -139,6 +144,7 @@ fn navigate(call: &Call) -> Result<Reply> {
             .context
             .decide(|login| login.authorize(&form, &browser))?,
     );
+
     Ok(match new_mark {
         Some(mark) => call.set_cookie(
             reply,
@@ -157,6 +163,7 @@ fn from_this_site(call: &Call, path: &str) -> Reply {
     );
     address.set_path(path);
     address.query_pairs_mut().extend_pairs(fields);
+
     match address.as_str().len() <= LONGEST_GET {
         true => see_other(address.as_str()),
         false => posting(&format!("{path}?again"), fields),
@@ -181,6 +188,7 @@ async fn api(call: &Call) -> Result<Reply> {
     let (("POST", path), true) = (call.route(), is_own) else {
         return Err(Refusal::Malformed.into());
     };
+
     let (context, browser) = (&call.context, call.browser());
     let answer = match path {
         "/api/context" => match page_context(call) {
@@ -293,6 +301,7 @@ async fn api(call: &Call) -> Result<Reply> {
         }
         _ => return Err(Refusal::NotFound.into()),
     };
+
     Ok(json_reply(200, &answer))
 }
 
@@ -306,6 +315,7 @@ fn page_context(call: &Call) -> Result<Value> {
             login.account(&browser)?,
         ))
     })?;
+
     let config = &call.context.loaded.config;
     if let Some(asked) = &mut asked {
         asked.phone &= may_use_a_phone(&call.context);
@@ -315,6 +325,7 @@ fn page_context(call: &Call) -> Result<Value> {
         Vec::from_iter(takers.map(
             |app| json!({ "id": app.id, "name": app.name, "form": app.password_form.is_some() }),
         ));
+
     Ok(json!({
         "asked": asked,
         "account": account,
@@ -358,16 +369,19 @@ async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
             context.decide_in_task(|login| login.conclude(&tested, &browser, goes_onward));
         finished.await.inspect(|_| tested.settled())
     };
+
     let finished = steps.await;
     call.context.count_login(&finished);
     let finished = finished?;
     if finished.devices_changed {
         call.context.verifier.wake_up();
     }
+
     let mut answer = json!(finished.accepted);
     if let Some(url) = &finished.accepted.url {
         answer["qr"] = json!(qr_code(url));
     }
+
     let reply = json_reply(200, &answer);
     let reply = match &finished.session {
         Some(session) => call.set_cookie(reply, SESSION, Some(session)),
@@ -402,7 +416,7 @@ pub(super) fn may_use_a_phone(context: &Context) -> bool {
         .is_none_or(is_within)
 }
 
-/// Its rows, with `#` for a dark module.
+/// The rows of a QR code for `url`, with `#` for a dark module.
 fn qr_code(url: &Secret) -> Option<Vec<String>> {
     let drawn = QrCode::new(&url.0)
         .ok()?

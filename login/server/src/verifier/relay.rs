@@ -32,6 +32,7 @@ pub(super) fn posting(
          <form method=\"post\" action=\"{}\">{inputs}<noscript><button>→</button></noscript></form><script>{SCRIPT}</script>",
         escape(address)
     );
+
     let hash = BASE64_STANDARD.encode(base::sha256(SCRIPT.as_bytes()).0);
     let policy = format!("default-src 'none'; script-src 'sha256-{hash}'; base-uri 'none'");
     with(

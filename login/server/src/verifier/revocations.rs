@@ -65,7 +65,7 @@ impl Hearing {
 /// What this process has learnt from one D-TA about one master key.
 #[derive(Default)]
 pub(super) struct Record {
-    /// How its last round went. `None` before the first.
+    /// How the D-TA's last round went. `None` before the first.
     pub(super) outcome: Option<Result<(), String>>,
     /// What the operator can do about that round, if waiting does not help.
     pub(super) remedy: Option<String>,
@@ -73,9 +73,9 @@ pub(super) struct Record {
     pub(super) offer: Option<Offer>,
     /// Whether it refused the signing key or the customer in that round.
     is_shut_out: bool,
-    /// The best list that it has given.
+    /// The extent of the most complete list that the D-TA has given.
     listing: Option<Listing>,
-    /// The revocations that it has. They are not sent again while another D-TA lacks them.
+    /// The revocations that the D-TA has. They are not sent again while another D-TA lacks them.
     confirmed: HashSet<DeviceId>,
     probe: Option<Probe>,
 }
@@ -107,6 +107,7 @@ pub(super) async fn follow_all(verifier: Arc<Verifier>) {
         let masters = context.loaded.masters().into_iter();
         let contacts = masters.flat_map(|(master, client)| context.contacts(master, client));
         let loops = Vec::from_iter(contacts.map(Contact::follow));
+
         let reloaded = async {
             while let latest = verifier.context("")
                 && Arc::ptr_eq(&context.loaded, &latest.loaded)
@@ -132,10 +133,12 @@ impl Context {
                 .contacts(master, client)
                 .all(|one| one.record(|record| record.outcome.is_some())),
         };
+
         let all_done = asked.wait_for(|()| self.loaded.masters().into_iter().all(is_done));
         if timeout(LISTS_WITHIN, all_done).await.is_err() && self.lacks_lists() {
             tracing::warn!("too few members of the group have given their revocations");
         }
+
         self.hearing.has_waited.store(true, Ordering::SeqCst);
         // A failure is logged, and the next list tries again.
         let _ = self.let_people_in();
@@ -157,6 +160,7 @@ impl Context {
             for contact in self.contacts(master, client) {
                 paying.push(async move { (contact.dta, contact.pay().await) });
             }
+
             let mut lacking: Vec<_> = client.names().collect();
             while let Some((dta, is_paid)) = paying.next().await {
                 if is_paid? {
@@ -169,6 +173,7 @@ impl Context {
                     break;
                 }
             }
+
             if timeout(FOR_THE_REST, paying.count()).await.is_err() {
                 self.verifier.wake_up();
             }
@@ -176,7 +181,7 @@ impl Context {
         Ok(())
     }
 
-    /// Owes the D-TA again what its list lacks, since it has come back from a backup.
+    /// Queues again the revocations that the D-TA's list lacks, since it has come back from a backup.
     pub(super) async fn mend_revocations(&self, dta: &str) -> Result<()> {
         for (master, client) in self.loaded.masters() {
             for contact in self.contacts(master, client).filter(|one| one.dta == dta) {
@@ -186,6 +191,7 @@ impl Context {
                 }
             }
         }
+
         self.verifier.wake_up();
         Ok(())
     }
@@ -193,13 +199,14 @@ impl Context {
     /// One list is enough, since what the others said before is stored. After a restore it is not.
     ///
     /// If every D-TA has shut the login out, as after a theft, no list can come before the login has new keys. People
-    /// then log in with the permits in stock, as they would if this verifier had kept running.
+    /// then log in with the stored permits, as they would if this verifier had kept running.
     fn let_people_in(&self) -> Result<()> {
         let has_heard_enough = |(master, client): (&Master, &Client)| {
             let contacts = || self.contacts(master, client);
             contacts().any(|one| one.record(|record| has_listed(record)))
                 || contacts().all(|one| one.record(|record| record.is_shut_out))
         };
+
         let is_known = self.hearing.has_waited.load(Ordering::SeqCst)
             && self.loaded.masters().into_iter().all(has_heard_enough)
             && self.on_store(|login| login.waiting_for())?.is_empty();
@@ -246,14 +253,15 @@ impl Contact<'_> {
             if let Ok(Some((list, asked_at))) = list {
                 let _ = self.find_unnamed(&list, asked_at).await;
             }
+
             let is_missed = context.lacks_lists() && !self.record(|record| has_listed(record));
             let is_known = context.hearing.knows_revocations();
             rest(&mut wake, is_known && !is_missed).await;
         }
     }
 
-    /// Fetches and imports the D-TA's list, and returns it with the time at which it was asked for. `None` if it gives none.
-    /// With `owes_again`, the revocations that were made here and that the list lacks are sent once more.
+    /// Fetches and imports the D-TA's list, and returns it with the time at which it was asked for. `None` if it gives
+    /// none. With `requeues`, the revocations that were made here and that the list lacks are sent once more.
     async fn read(self, owes_again: bool) -> Result<Option<(Revocations, Seconds)>> {
         let Self {
             context,
@@ -261,6 +269,7 @@ impl Contact<'_> {
             client,
             dta,
         } = self;
+
         // The list need not have what is confirmed while it is on its way.
         let confirmed = self.record(|record| record.confirmed.clone());
         let before = context.on_store(|login| match owes_again {
@@ -268,6 +277,7 @@ impl Contact<'_> {
             false => Ok((login.now(), Vec::new())),
         });
         self.follow_accepted_logs();
+
         let is_current = master.id == context.loaded.settings.master.id;
         let (list, offered) = tokio::join!(self.fetch_list(), offer_of(client, dta, is_current));
         let remedy = match &list {
@@ -276,6 +286,7 @@ impl Contact<'_> {
         };
         let is_shut_out = list.as_ref().is_err_and(is_shut_out);
         let list = list.map_err(|error| causes(&error));
+
         let imported = before.and_then(|(asked_at, settled)| {
             if let Ok(list) = &list {
                 // A D-TA serves only requests whose time fits its own clock. It has not seen PostgreSQL's time, and ours
@@ -285,6 +296,7 @@ impl Contact<'_> {
             }
             Ok(asked_at)
         });
+
         let trouble = list.as_ref().err().cloned().or(offered.trouble);
         self.record(|record| {
             record.outcome = Some(trouble.map_or(Ok(()), Err));
@@ -293,6 +305,7 @@ impl Contact<'_> {
             record.is_shut_out = is_shut_out;
         });
         context.hearing.asked.send_replace(());
+
         if is_shut_out {
             context.let_people_in()?;
         }
@@ -314,7 +327,8 @@ impl Contact<'_> {
         answers.remove(0).1
     }
 
-    /// Heeds the list. What it lacks of the `confirmed` revocations is sent again, and of the `settled` is owed again.
+    /// Applies the list. What it lacks of the `confirmed` revocations is sent again, and what it lacks of the `settled`
+    /// ones is queued again.
     fn import(
         self,
         list: &Revocations,
@@ -326,14 +340,16 @@ impl Contact<'_> {
         let today = PermitDate::from_day_number(today);
         let named = named(list);
         let listed = HashSet::from_iter(named.iter().copied());
+
         self.record(|record| {
             for lost in confirmed.difference(&listed) {
                 record.confirmed.remove(lost);
             }
-            // Without a group nothing is owed again, so each revocation is sent even if the list has it already.
+            // Without a group nothing is queued again, so each revocation is sent even if the list has it already.
             if self.client.group().is_none() {
                 return;
             }
+
             // One that begins later may have been made elsewhere, and for a later day than ours would be.
             let begun = list
                 .named
@@ -343,10 +359,12 @@ impl Contact<'_> {
                 .confirmed
                 .extend(begun.map(|one| here(&one.identity)));
         });
+
         settled.retain(|device| !listed.contains(device));
         if !settled.is_empty() {
             self.context.on_store(|login| login.owe_again(&settled))?;
         }
+
         let listing = match list.unnamed {
             0 => Listing::Whole(asked_at),
             _ => Listing::Part,
@@ -361,17 +379,20 @@ impl Contact<'_> {
             client,
             dta,
         } = self;
+
         let is_whole = |record: &Record| matches!(record.listing, Some(Listing::Whole(_)));
         context.on_store(|login| match login.era() == context.hearing.era {
             true => login.heed_list(master, dta, named, listing),
             // What this era's loops have heard says nothing about that database.
             false => Err(Refusal::Unavailable.into()),
         })?;
+
         self.record(|record| {
             if !is_whole(record) {
                 record.listing = Some(listing);
             }
         });
+
         if context.are_enough(master, client, is_whole) {
             context.on_store(|login| login.has_enough_lists(master))?;
         }
@@ -386,6 +407,7 @@ impl Contact<'_> {
             client,
             dta,
         } = self;
+
         let mut owed = context.on_store(|login| login.owed(master))?;
         let mut left = owed.len();
         for device in &owed {
@@ -405,6 +427,7 @@ impl Contact<'_> {
             }
             left -= 1;
         }
+
         let settle = context.on_store(|login| {
             owed.retain(|device| context.contacts(master, client).all(|one| one.has(device)));
             login.settle(&owed)
@@ -412,7 +435,8 @@ impl Contact<'_> {
         settle.map(|()| left == 0)
     }
 
-    /// Can take long. After a failure the list stays a part.
+    /// Finds the revocations that the D-TA cannot name, which can take long. After a failure the list counts as
+    /// partial.
     async fn find_unnamed(self, list: &Revocations, asked_at: Seconds) -> Result<()> {
         if list.unnamed == 0 {
             return Ok(());
@@ -433,17 +457,20 @@ impl Contact<'_> {
             client,
             dta,
         } = self;
+
         let before = self.record(|record| record.probe.clone());
         let before = before.filter(|probe| probe.unnamed == unnamed);
         let day = context.on_store(|login| Ok(login.today()))?;
         if let Some(probe) = before.as_ref().filter(|probe| probe.day == day) {
             return Ok(probe.clone());
         }
+
         let (mut devices, named) = (
             context.on_store(|login| login.active_devices(master))?,
             HashSet::<_>::from_iter(named),
         );
         devices.retain(|device| !named.contains(device));
+
         let furthest = day + permit_days(client, Source::One(dta)).await? - 1;
         let mut refused = Vec::new();
         Permits::fetch(
@@ -457,12 +484,14 @@ impl Contact<'_> {
             },
         )
         .await?;
+
         tracing::warn!(
             dta,
             unnamed,
             found = refused.len(),
             "a D-TA has revocations that it cannot name"
         );
+
         let is_whole = before.is_some() || refused.len() as u64 >= unnamed;
         let listing = if is_whole {
             Listing::Whole(asked_at)
@@ -475,6 +504,7 @@ impl Contact<'_> {
             refused,
             listing,
         };
+
         self.record(|record| record.probe = Some(probe.clone()));
         Ok(probe)
     }

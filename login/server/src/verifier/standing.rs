@@ -1,4 +1,4 @@
-//! Keeps a verifier in step with the site: its applications, its signing key, and the other verifiers.
+//! Keeps a verifier in step with its instance: the applications, the signing key, and the other verifiers.
 //!
 //! This machine's files may be wrong or stale, so a verifier does nothing for all on their word alone:
 //!
@@ -29,7 +29,7 @@ use super::state::{Context, Verifier, release};
 
 /// Another verifier's change holds here after this time.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A request that finds the last look older than this looks itself: the process may have been frozen.
+/// A request that finds the last poll older than this polls itself: the process may have been frozen.
 const STALE_AFTER: Duration = Duration::from_secs(3);
 /// A rolling update starts a new verifier before it stops the old one, so the new one waits this long for the others to
 /// agree. After that, their stop is no sign that its files are right.
@@ -42,7 +42,8 @@ pub const KEEPS_OUT: &str = "signing-key";
 pub const OTHER_KEY: &str = "this verifier's signing key is not the site's, so it serves nobody";
 pub const OTHER_KEY_REMEDY: &str = "correct `key_file` in its customer.toml and reload; a new key takes over once a D-TA accepts it with the role `revoke`, and every running verifier has it";
 
-/// Its lock lets one change through at a time.
+/// What this verifier knows of the applications and of the other verifiers. The lock around it lets one change through
+/// at a time.
 pub(super) struct Standing {
     pub(super) apps: KnownApps,
     /// What the other verifiers know of this one.
@@ -50,9 +51,9 @@ pub(super) struct Standing {
     started: Instant,
     /// When a D-TA first took the signing key, since the last reload.
     key_taken: Option<Instant>,
-    /// As of the last look.
+    /// The running verifiers, as of the last poll.
     pub(super) crew: Vec<Member>,
-    /// The same with those that have stopped in the last minutes. They all must agree.
+    /// The running verifiers, and those that have stopped in the last minutes. They all must agree.
     pub(super) recent: Vec<Member>,
 }
 
@@ -61,7 +62,7 @@ pub(super) enum Occasion<'a> {
     Start,
     Reload(&'a Arc<Loaded>),
     Change(AppChange<'a>),
-    /// An administrator's order, which changes the applications in a transaction of its own.
+    /// An administrator's request, which changes the applications in a transaction of its own.
     Order(&'a dyn Fn(&KnownApps) -> Result<()>),
     Look,
 }
@@ -86,7 +87,7 @@ impl Standing {
 
 impl Verifier {
     /// Takes up what has changed, here or at another verifier. Until the new settings are in force, an error changes
-    /// nothing. It blocks. `by` is the operator who has ordered the step, if one has.
+    /// nothing. This blocks. `by` is the operator who has requested it, if one has.
     pub(super) fn step(&self, occasion: Occasion<'_>, by: Option<&str>) -> Result<()> {
         let mut standing = lock(&self.standing);
         let (looked, (mut loaded, before)) = (Instant::now(), self.current());
@@ -96,11 +97,13 @@ impl Verifier {
         if let Occasion::Order(order) = occasion {
             order(&standing.apps)?;
         }
+
         let origin = origin(by, &self.name);
         let (mut login, known) = (
             Login::new(&self.database, &loaded.settings, &origin)?,
             standing.apps.clone(),
         );
+
         let change = match occasion {
             Occasion::Start | Occasion::Look | Occasion::Order(_) => AppChange::None,
             Occasion::Change(change) => change,
@@ -111,19 +114,22 @@ impl Verifier {
             }
         };
         warn_of_undoing(&login.sync_apps(&mut standing.apps, change)?);
+
         let synced = standing.apps.revision();
         let is_own = matches!(occasion, Occasion::Order(_)) || !matches!(change, AppChange::None);
-        // At a start, what ended while this verifier was away has been ended by the one that changed it.
+        // At a start, what ended while this verifier was down has been ended by the one that changed it.
         let earlier = match occasion {
             Occasion::Start => standing.apps.apps(),
             _ => before.apps.clone(),
         };
+
         let is_fresh = matches!(occasion, Occasion::Start | Occasion::Reload(_));
         if is_fresh {
             standing.key_taken = None;
         }
         let met = self.meet(&mut login, &loaded, &mut standing, occasion);
         let is_own = is_own || standing.apps.revision() != synced;
+
         let is_news = is_fresh || standing.apps.revision() != known.revision();
         if is_news {
             self.put_in_force(&loaded, &standing.apps);
@@ -134,11 +140,13 @@ impl Verifier {
         {
             tracing::error!(%error, "cannot keep the applications for the next start");
         }
+
         *lock(&self.looked) = looked;
         drop((standing, login));
         if !is_news {
             return met;
         }
+
         let follow = || {
             met?;
             let (_, settings) = self.current();
@@ -148,12 +156,14 @@ impl Verifier {
                 // This verifier has gone by the earlier groups for a moment longer.
                 false => login.follow_groups_of(&earlier)?,
             }
+
             if self.speaks_for_all() {
                 login.follow_keys()?;
                 login.follow_help_desk(before.help_desk.as_ref())?;
             }
             Ok::<_, Error>(())
         };
+
         if let Err(error) = follow() {
             tracing::error!(%error, "cannot end what the new settings no longer allow");
         }
@@ -191,6 +201,7 @@ impl Verifier {
     ) -> Result<()> {
         self.note_key(login.has_the_sites_key()?);
         self.compare(login, loaded, standing)?;
+
         let is_recent = |since: Instant| since.elapsed() < ROLL_OUT;
         if self.keeps_out()
             && standing.key_taken.is_some_and(is_recent)
@@ -200,6 +211,7 @@ impl Verifier {
             tracing::warn!("the site has a new signing key: ended all sessions and invitations");
             self.note_key(true);
         }
+
         if standing.all_have(|one| Some(&one.tables)) {
             let takes = matches!(occasion, Occasion::Start)
                 || (standing.apps.is_new_here() && is_recent(standing.started));
@@ -212,6 +224,7 @@ impl Verifier {
         } else if matches!(occasion, Occasion::Start) {
             login.sync_apps(&mut standing.apps, AppChange::Disputed)?;
         }
+
         self.compare(login, loaded, standing)?;
         let own = standing.crew.iter().find(|one| one.name == self.name);
         let differs_in = own.map_or(&[][..], |own| &own.differs_in);
@@ -222,6 +235,7 @@ impl Verifier {
                 "this verifier differs from the others, and leaves mail and logouts to them"
             );
         }
+
         let (waiting, differing) = (standing.apps.waiting(), standing.apps.differing());
         match occasion {
             Occasion::Look | Occasion::Change(_) | Occasion::Order(_) => {}
@@ -238,6 +252,7 @@ impl Verifier {
         if !standing.apps.waiting().is_empty() {
             settings.insert("app".to_owned(), tables.clone());
         }
+
         let details = Details {
             since: match settings == standing.reported.settings {
                 true => standing.reported.since,
@@ -249,10 +264,12 @@ impl Verifier {
             settings,
             tables,
         };
+
         if details != standing.reported {
             login.report(&self.name, &release(), &details)?;
             standing.reported = details;
         }
+
         (standing.crew, standing.recent) = (login.crew()?, login.recent_crew()?);
         Ok(())
     }
@@ -268,6 +285,7 @@ impl Verifier {
             apps: apps.apps(),
             ..loaded.settings.clone()
         };
+
         let algorithms = settings.id_tokens.algorithms();
         for app in (settings.apps.iter()).filter(|app| !algorithms.contains(&app.algorithm)) {
             tracing::error!(
@@ -275,6 +293,7 @@ impl Verifier {
                 "`id_token_keys` has no key for this application's algorithm"
             );
         }
+
         *lock(&self.current) = (Arc::clone(loaded), Arc::new(settings));
     }
 
@@ -300,18 +319,20 @@ impl Context {
         Ok(())
     }
 
-    /// If this verifier keeps out, asks the D-TAs whether they take its signing key. A key that gets no list of
-    /// revocations would let nobody in.
+    /// If this verifier's signing key is not the instance's, asks the D-TAs whether they accept it. A key that gets no
+    /// list of revocations would let nobody in.
     pub(super) async fn try_key(&self) {
         let is_taken = || block_in_place(|| lock(&self.verifier.standing).key_taken.is_some());
         if !self.verifier.keeps_out() || is_taken() {
             return;
         }
+
         let client = &self.loaded.client;
         let takes_it = async |dta| {
             let lists = client.revocations(Source::One(dta)).await;
             lists.is_ok_and(|lists| lists.iter().any(|(_, list)| list.is_ok()))
         };
+
         let asking = FuturesUnordered::from_iter(client.names().map(takes_it));
         if asking.any(std::future::ready).await {
             block_in_place(|| {
@@ -334,7 +355,8 @@ pub(super) async fn follow(verifier: Arc<Verifier>) {
             sleep(LOOK_EVERY).await;
         }
     };
-    // Apart from the looks, because a D-TA may hang.
+
+    // This loop is separate from the polling, because a D-TA may hang.
     let asking = async {
         loop {
             verifier.context("").try_key().await;

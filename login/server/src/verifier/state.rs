@@ -50,7 +50,7 @@ const COMMIT_WITHIN: Duration = Duration::from_secs(4);
 
 pub(super) struct Verifier {
     file: ConfigFile<Config>,
-    /// The files, and the settings that they make with the site's applications.
+    /// The loaded files, and the settings that they give together with the registered applications.
     pub(super) current: Mutex<(Arc<Loaded>, Arc<Settings>)>,
     pub(super) standing: Mutex<Standing>,
     /// When the applications were last read.
@@ -68,13 +68,13 @@ pub(super) struct Verifier {
     /// Counts the commits of logins, which show that the database works while that check waits behind them.
     commits: AtomicU64,
     hearing: Mutex<Arc<Hearing>>,
-    /// As the last decision found it.
+    /// The page's epoch, as the last decision found it.
     pub(super) epoch: Mutex<Option<Epoch>>,
     /// What the log last said of each D-TA.
     pub(super) in_trouble: Mutex<BTreeMap<String, bool>>,
     /// The D-TAs whose logs the last round could not check.
     pub(super) unchecked: Mutex<BTreeMap<String, Unchecked>>,
-    /// Triggers the chores immediately.
+    /// Triggers the jobs immediately.
     pub(super) wake: watch::Sender<()>,
     pub(super) at_dtas: Arc<Fair<UserId>>,
     /// The invitations whose shares are being fetched.
@@ -87,7 +87,7 @@ pub(super) struct Verifier {
     backups: FolderMetrics,
 }
 
-/// The verifier as one request or one chore sees it.
+/// The verifier as one request or one job sees it.
 #[derive(Clone)]
 pub(super) struct Context {
     pub(super) verifier: Arc<Verifier>,
@@ -107,7 +107,7 @@ pub struct Status {
     /// What the operator must do about a D-TA, if its trouble does not pass by itself.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub remedies: BTreeMap<String, String>,
-    /// How many more parties of a group may be away. Negative if too few serve.
+    /// How many more parties of a group may be down. Negative if too few serve.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spare: Option<i32>,
     /// Kept out of `health`: sessions and refresh tokens need no permit, so a load balancer must go on sending them here.
@@ -160,6 +160,7 @@ impl Verifier {
         let (file, config) = ConfigFile::<Config>::open(path)?;
         let loaded = Loaded::new(config)?;
         let (database, name) = (database::open(&loaded, file.path())?, own_name(&loaded));
+
         let take_up = || {
             let login = Login::new(&database, &loaded.settings, "import")?;
             login.dismiss(&name)?;
@@ -168,6 +169,7 @@ impl Verifier {
             Ok((login.era(), login.epoch(), apps))
         };
         let (era, epoch, apps) = take_up().map_err(database::explained)?;
+
         let settings = Arc::new(loaded.settings.clone());
         let verifier = Arc::new(Self {
             file,
@@ -203,6 +205,7 @@ impl Verifier {
                 &["result"],
             ),
         });
+
         // The first report replaces that of an earlier release on this machine, so the notes come before it.
         verifier
             .take_notes(&verifier.current().0)
@@ -269,23 +272,25 @@ impl Verifier {
         Ok((loaded, reread.waiting))
     }
 
-    /// Starts the chores and the mailers now.
+    /// Starts the jobs and the mailers now.
     pub(super) fn wake_up(&self) {
         self.wake.send_replace(());
         self.post.send_replace(());
     }
 
-    /// The database may have lost revocations, so they must be heard again as after a start.
+    /// In a new era the database may have lost revocations, so they must be read again as after a start.
     fn enter(self: &Arc<Self>, era: Era) {
         let mut hearing = lock(&self.hearing);
         if hearing.era == era {
             return;
         }
+
         *hearing = Arc::new(Hearing::new(era));
         drop(hearing);
         tracing::warn!(
             "the database has restarted, failed over, been restored or got a new key; asking the D-TAs for their revocations"
         );
+
         self.wake_up();
         let context = self.context("d-ta");
         tokio::spawn(async move { context.await_lists().await });
@@ -309,7 +314,7 @@ impl Verifier {
 }
 
 impl Context {
-    /// For an operator's order or a chore, which may take long.
+    /// Runs `work` for an operator's request or a job, which may take long.
     pub(super) fn on_store<T>(
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
@@ -317,8 +322,8 @@ impl Context {
         block_in_place(|| self.with_login(work))
     }
 
-    /// For a public request, which is refused until the revocations are known, and while this verifier keeps out. It keeps
-    /// its thread, except while the database makes it wait.
+    /// Runs `work` for a public request, which is refused until the revocations are known, and while this verifier has
+    /// the wrong signing key. The request keeps its thread, except while the database makes it wait.
     pub(super) fn decide<T>(
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
@@ -332,7 +337,7 @@ impl Context {
         })
     }
 
-    /// The same for the busiest requests: it also keeps its thread during the last commit.
+    /// Like [`Self::decide`], for the busiest requests: it also keeps its thread during the last commit.
     pub(super) async fn decide_in_task<T>(
         &self,
         work: impl FnOnce(&Login<'_>) -> login::Result<T>,
@@ -342,6 +347,7 @@ impl Context {
             .confirmed()
             .await
             .unwrap_or_else(|error| Err(error.into()));
+
         if done.is_ok() {
             self.verifier.commits.fetch_add(1, Ordering::Relaxed);
         }
@@ -355,6 +361,7 @@ impl Context {
         if self.noting(checked)? {
             database::warn_of_older_copy();
         }
+
         self.on_store(|login| verifier.report(login))?;
         self.look()?;
         if verifier.store_failed.swap(false, Ordering::Relaxed) {
@@ -371,6 +378,7 @@ impl Context {
             let turn = Arc::clone(&self.verifier.probing).lock_owned().await;
             spawn_blocking(move || (context.probe(), drop(turn))).await
         };
+
         match timeout(within, probe).await {
             // A failure is logged, and stays in `store_failed`.
             Ok(Ok(_)) => self.verifier.last_health(),
@@ -461,6 +469,7 @@ impl Context {
             *lock(&verifier.epoch) = login.epoch();
             work(&login)
         };
+
         // Each query waits for PostgreSQL, and freeing the thread once costs less than for each.
         self.noting(match verifier.database.is_shared() {
             true => block_in_place(decide),
@@ -514,6 +523,7 @@ impl Monitored for Verifier {
         let fingerprint = move || Config::read(&path).ok()?.fingerprint().ok();
         self.backups.measure(scrape, fingerprint).await;
         self.file.measure(scrape);
+
         let Ok(Status {
             counts,
             dtas,
@@ -525,6 +535,7 @@ impl Monitored for Verifier {
         else {
             return;
         };
+
         scrape.gauge(
             "dta_login_users",
             "Users who are not disabled.",
@@ -558,6 +569,7 @@ impl Monitored for Verifier {
             "Devices in use under an earlier master key.",
             counts.devices_to_move,
         );
+
         let last_import = counts.last_import.as_ref();
         scrape.gauge(
             "dta_login_import_failed",
@@ -569,6 +581,7 @@ impl Monitored for Verifier {
             "Whether an import that was announced has not come.",
             last_import.is_some_and(|last| last.overdue),
         );
+
         if let Some(until) = counts.covered_until {
             scrape.gauge(
                 "dta_login_permits_left_seconds",
@@ -583,6 +596,7 @@ impl Monitored for Verifier {
                 spare,
             );
         }
+
         if let Some(cluster) = cluster {
             scrape.gauge(
                 "dta_login_verifiers",
@@ -595,12 +609,14 @@ impl Monitored for Verifier {
                 !cluster.agrees(),
             );
         }
+
         let logs = logs.unwrap_or_default();
         scrape.gauge(
             "dta_login_unknown_requests",
             "Requests under the login's signing key that it did not make, and that nobody has acknowledged.",
             logs.findings.open() as f64,
         );
+
         for (name, trouble) in &dtas {
             let (label, unchecked) = ([("name", name.as_str())], logs.unchecked.get(name));
             scrape.labelled(

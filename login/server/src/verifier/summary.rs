@@ -38,14 +38,17 @@ pub fn way_out(accounts: &[Account]) -> Vec<(&str, String)> {
         let customer = word(customer.as_deref().unwrap_or("NAME"));
         commands.push((dta.as_str(), format!("dta customer suspend {customer}")));
     }
+
     commands.push((
         "login",
         "dta login request --new-keys >login.request".to_owned(),
     ));
+
     for account in answering() {
         let accept = format!("dta customer accept login.request >{}", answer_of(account));
         commands.push((account.dta.as_str(), accept));
     }
+
     let answers = Vec::from_iter(answering().map(answer_of)).join(" ");
     commands.push(("login", format!("dta login change {answers} --stolen")));
     commands
@@ -82,7 +85,7 @@ pub fn unknown_request(
     format!("{} {what} at {dta}, in entry {index}{doubt}", moment(*at))
 }
 
-/// The warning about requests that could not be judged, if there are any.
+/// The warning about requests whose sender could not be determined, if there are any.
 pub fn untold(findings: &Findings) -> Option<String> {
     let time = moment(findings.cannot_tell_at?);
     Some(format!("cannot tell who made some requests before {time}"))

@@ -25,7 +25,7 @@ pub(super) struct Troubles {
     pub(super) dtas: BTreeMap<String, Option<String>>,
     /// What to do about a D-TA, if waiting does not help.
     pub(super) remedies: BTreeMap<String, String>,
-    /// How many more parties of a group may be away. With two groups, the lower number.
+    /// How many more parties of a group may be down. With two groups, the lower number.
     pub(super) spare: Option<i32>,
     /// Whether too few D-TAs serve a master key whose devices need permits.
     pub(super) too_few_for_permits: bool,
@@ -37,6 +37,7 @@ impl Context {
         let (mut dtas, mut unasked, mut spares) = (BTreeMap::new(), Vec::new(), Vec::new());
         let mut remedies = BTreeMap::new();
         let mut too_few_for_permits = false;
+
         for (master, client) in self.loaded.masters() {
             // A group's calls succeed without a member, so only the client knows that it failed them.
             let in_calls = BTreeMap::from_iter(client.troubles().await);
@@ -49,6 +50,7 @@ impl Context {
             let mut odd = BTreeMap::from_iter(
                 Survey::of(client.group(), offers.collect()).odd_ones(needs(master)),
             );
+
             for dta in &master.dtas {
                 let trouble = match record_of(dta).and_then(|record| record.outcome.clone()) {
                     Some(_) if odd.contains_key(dta) => odd.remove(dta),
@@ -59,6 +61,7 @@ impl Context {
                         Some(format!("D-TA {dta} has not answered yet"))
                     }
                 };
+
                 let remedy = record_of(dta).and_then(|record| record.remedy.clone());
                 remedies.extend(remedy.map(|remedy| (dta.clone(), remedy)));
                 serving.extend(trouble.is_none().then_some(dta.as_str()));
@@ -72,6 +75,7 @@ impl Context {
             too_few_for_permits |= are_too_few && master.permits == PermitPolicy::Required;
             spares.extend(spare);
         }
+
         let mut logged = lock(&self.verifier.in_trouble);
         for (dta, trouble) in dtas.iter().filter(|(dta, _)| !unasked.contains(dta)) {
             if logged.insert(dta.clone(), trouble.is_some()) == Some(trouble.is_some()) {
@@ -82,6 +86,7 @@ impl Context {
                 None => tracing::info!(dta, "a D-TA is answering"),
             }
         }
+
         Troubles {
             dtas,
             remedies,
@@ -90,7 +95,7 @@ impl Context {
         }
     }
 
-    /// Logs the members that failed a call, and tries them again. Otherwise one that is back would count as away until
+    /// Logs the members that failed a call, and tries them again. Otherwise one that is back would count as down until
     /// the next enrolment.
     pub(super) async fn call_the_roll(&self) {
         self.troubles().await;
@@ -98,12 +103,14 @@ impl Context {
             if client.group().is_none() {
                 continue;
             }
+
             let _ = client.authorities(Source::All).await;
             let gives_its_list = |(dta, _): &(String, String)| {
                 let records = lock(&self.hearing.records);
                 let record = records.get(&(master.id, dta.clone()));
                 record.is_some_and(|record| record.outcome == Some(Ok(())))
             };
+
             // Only a permit shows that a member issues again. This one is for an identity that no device has.
             if master.permits == PermitPolicy::Required
                 && client.troubles().await.iter().any(gives_its_list)
@@ -119,7 +126,7 @@ impl Context {
     }
 }
 
-/// What the login's operator must do about this failure, unless it is for the D-TA's operators to mend.
+/// What the login's operator must do about this failure, unless it is for the D-TA's operators to fix.
 pub(super) fn remedy_for(dta: &str, error: &ClientError) -> Option<String> {
     let ClientError::Dta { source, .. } = error else {
         return None;
@@ -129,6 +136,7 @@ pub(super) fn remedy_for(dta: &str, error: &ClientError) -> Option<String> {
             "if {dta} has {what}, ask its operator for a new answer from `dta customer accept`, and pass that to `dta login change`"
         )
     };
+
     match &**source {
         DtaError::Log(error) => match **error {
             LogError::Keep { .. } => None,
@@ -158,7 +166,7 @@ pub(super) fn is_shut_out(error: &ClientError) -> bool {
 /// What a D-TA has said of the login's account there.
 #[derive(Default)]
 pub(super) struct Offered {
-    /// Only from a member of a group, whose offer is judged beside those of the others.
+    /// Set only for a member of a group, whose offer is compared with those of the others.
     pub(super) offer: Option<Offer>,
     pub(super) trouble: Option<String>,
     pub(super) remedy: Option<String>,

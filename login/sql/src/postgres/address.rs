@@ -35,6 +35,7 @@ impl FromStr for Address {
 
     fn from_str(url: &str) -> Result<Self, Self::Err> {
         const EXPECTED: &str = "expected postgres://USER@HOST[:PORT][,HOST]/DATABASE, or postgres://USER@/DATABASE?host=DIRECTORY";
+
         let (place, query) = url.trim().split_once('?').unwrap_or((url.trim(), ""));
         let mut kept = Vec::new();
         for parameter in query.split('&').filter(|one| !one.is_empty()) {
@@ -52,6 +53,7 @@ impl FromStr for Address {
                 _ => return Err("the only parameters are host, port and user"),
             }
         }
+
         if !place.starts_with("postgres://") && !place.starts_with("postgresql://") {
             return Err(EXPECTED);
         }
@@ -61,12 +63,14 @@ impl FromStr for Address {
         if config.get_password().is_some() {
             return Err("others could read a password there, so put it in a `password_file`");
         }
+
         let port = |at| match config.get_ports() {
             [only] => *only,
             ports => ports.get(at).copied().unwrap_or(PORT),
         };
         let hosts = config.get_hosts().iter().enumerate();
         let hosts = Vec::from_iter(hosts.map(|(at, host)| (host.clone(), port(at))));
+
         match (config.get_user(), config.get_dbname()) {
             (Some(user), Some(database))
                 if !user.is_empty()
@@ -117,6 +121,7 @@ impl Server {
             if let Some(password) = password {
                 config.password(password);
             }
+
             // The driver's default would fall back to plain text.
             let name = match host {
                 Host::Tcp(name) => {
@@ -130,6 +135,7 @@ impl Server {
             };
             (name, config)
         };
+
         let tls = super::trust::client(ca).ok_or("expected certificates in PEM")?;
         Ok(Self {
             hosts: address.hosts.iter().map(settings).collect(),

@@ -91,6 +91,7 @@ impl Connection {
         let runtime = Builder::new_current_thread().enable_all().build();
         let (runtime, warning) = (runtime.map_err(OpenError::System)?, Arc::default());
         let noted = Arc::clone(&warning);
+
         let opening = async {
             let (client, mut stream) = host.connect(server.tls.clone()).await?;
             let task = tokio::spawn(async move {
@@ -104,6 +105,7 @@ impl Connection {
                     }
                 }
             });
+
             let route = Route::of(&client).await?;
             if route == Route::Direct {
                 let all = format!(
@@ -114,6 +116,7 @@ impl Connection {
             }
             Ok((client, task, route))
         };
+
         let opened = runtime.block_on(async { timeout(CONNECT_WITHIN, opening).await });
         match opened {
             Ok(Ok((client, task, route))) => Ok(Self {
@@ -170,6 +173,7 @@ impl Route {
         if !client.query_typed(sql, &[name]).await?.is_empty() {
             return Ok(Self::Direct);
         }
+
         // A pooler that carries prepared statements gives them names of its own. During a transaction, every pooler
         // stays with one server connection, so this statement is closed where it was prepared.
         let sql = "SELECT FROM pg_catalog.pg_prepared_statements
@@ -177,6 +181,7 @@ impl Route {
         client.batch_execute("BEGIN").await?;
         let renamed = client.query(sql, &[]).await;
         client.batch_execute("ROLLBACK").await?;
+
         Ok(match renamed.is_ok_and(|rows| !rows.is_empty()) {
             true => Self::PreparingPooler,
             false => Self::PlainPooler,
@@ -206,6 +211,7 @@ impl Drop for Driver {
         if self.is_lost {
             return runtime.shutdown_background();
         }
+
         // If the driver gets to send `Terminate`, the server logs no error.
         RUNTIME.spawn_blocking(move || {
             drop(runtime.block_on(async { timeout(CONNECT_WITHIN, task).await }));

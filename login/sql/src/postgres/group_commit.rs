@@ -28,12 +28,14 @@ impl GroupCommit {
         let mut count = lock(&self.count);
         let own = count.0;
         count.1 += 1;
+
         if sessions >= GROUP_SIZE && count.1 < GROUP_SIZE {
             let waited = self
                 .released
                 .wait_timeout_while(count, LONGEST_WAIT, |count| count.0 == own);
             (count, _) = waited.unwrap_or_else(std::sync::PoisonError::into_inner);
         }
+
         if count.0 == own {
             let waiting = std::mem::replace(&mut *count, (own + 1, 0)).1;
             drop(count);

@@ -98,6 +98,7 @@ impl Postgres {
                 Object::take(connection).driver.is_lost = true;
             }
         })?;
+
         Ok(Session {
             database: self,
             connection: Some(connection),
@@ -167,6 +168,7 @@ impl Session<'_> {
             is_asynchronous: false,
             failure: None,
         }));
+
         let done = work();
         let failure = self.in_transaction(|open| open.failure.take()).flatten();
         if done.is_ok() && end == End::Commit && failure.is_none() {
@@ -177,12 +179,14 @@ impl Session<'_> {
             committed?;
             return done;
         }
+
         self.queued.take();
         let ended = match self.transaction.take().is_some_and(|open| open.is_begun) {
             true => self.script("ROLLBACK"),
             false => Ok(()),
         };
         self.is_clean.set(ended.is_ok());
+
         done?;
         Ok(failure.map_or(ended, Err)?)
     }
@@ -198,6 +202,7 @@ impl Session<'_> {
                 .group_commit
                 .wait_for_group(self.database.pool.users());
         }
+
         lock(&self.connection().warning).take();
         let committed = self.round_trip(ANSWER_WITHIN, self.client().batch_execute("COMMIT"));
         committed.map_err(|error| match error {
@@ -206,6 +211,7 @@ impl Session<'_> {
             )),
             other => other,
         })?;
+
         match lock(&self.connection().warning).take() {
             Some(warning) => Err(Error::Postgres(format!("a commit is in doubt: {warning}"))),
             None => Ok(()),
@@ -226,6 +232,7 @@ impl Session<'_> {
             open.first_lock = Some(key);
             return Ok(());
         }
+
         self.enqueue("SELECT pg_advisory_xact_lock(?1)", vec![key], None)
     }
 
@@ -282,6 +289,7 @@ impl Session<'_> {
             let statement = self.statement(sql, values)?;
             let query = statement.send(self.client(), values);
             let mut rows = pin!(self.round_trip(self.time_limit(), query)?);
+
             loop {
                 let next = match rows.try_next().now_or_never() {
                     Some(next) => Some(next),
@@ -324,6 +332,7 @@ impl Session<'_> {
                 }
             }),
         };
+
         Ok(Statement::new(sql, values, prepared))
     }
 
@@ -335,6 +344,7 @@ impl Session<'_> {
         let Some((access, first_lock)) = unsent.flatten() else {
             return Ok(self.queued.take());
         };
+
         let entry = match (access, &first_lock) {
             (Access::Snapshot, _) => None,
             (Access::Exclusive, _) => Some(LOCK_EXCLUSIVE),
@@ -349,6 +359,7 @@ impl Session<'_> {
                 vec![Queued::Script(self.connection().begin_statement()), entry]
             }
         };
+
         self.in_transaction(|open| open.is_begun = true);
         all.append(&mut self.queued.borrow_mut());
         Ok(all)
@@ -374,6 +385,7 @@ impl Session<'_> {
                 (&mut answer).now_or_never().transpose()?;
                 sent.push(answer);
             }
+
             let earlier = async {
                 for answer in sent {
                     answer.await?;
@@ -384,6 +396,7 @@ impl Session<'_> {
             let (earlier, last) = futures_util::future::join(earlier, last).await;
             earlier.and(last.map_err(|error| (error, None)))
         };
+
         self.check_answer(self.connection().wait(time_limit, answers))
     }
 
@@ -419,6 +432,7 @@ impl Session<'_> {
             }
             None => (Error::Postgres(NO_ANSWER.to_owned()), true),
         };
+
         if is_lost {
             self.is_lost.set(true);
             self.database.pool.close_idle();

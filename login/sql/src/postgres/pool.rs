@@ -55,10 +55,12 @@ impl Pool {
             server: Mutex::new(server),
             primary: Mutex::default(),
         };
+
         // The connection that came back last is used first, so that the spare connections stay idle.
         let builder = managed::Pool::builder(connector).queue_mode(QueueMode::Lifo);
         let connections = builder.max_size(size).build();
         let connections = connections.expect("only a timeout needs more");
+
         Self {
             closer: RUNTIME.spawn(close_spares(connections.clone())),
             connections,
@@ -83,6 +85,7 @@ impl Pool {
                 if is_full && self.connections.status().available == 0 {
                     let _ = timeout(ASK_EVERY, freed).await;
                 }
+
                 match self.connections.get().await {
                     Ok(connection) => return Ok(connection),
                     Err(PoolError::Backend(ConnectError::Full(limit))) => {
@@ -93,6 +96,7 @@ impl Pool {
                 }
             }
         };
+
         let got = timeout(within, waiting).await;
         got.unwrap_or_else(|_| {
             // The full server may be a standby by now.
@@ -146,6 +150,7 @@ impl Manager for Connector {
         let (server, known) = (lock(&self.server).clone(), *lock(&self.primary));
         let (hosts, first) = (&server.hosts, known.unwrap_or(0));
         let (mut reasons, mut remedy, mut is_full) = (Vec::new(), None, false);
+
         for at in (first..hosts.len()).chain(0..first) {
             let (name, server) = (&hosts[at].0, server.clone());
             let opened = spawn_blocking(move || Connection::open(&server, &server.hosts[at].1));
@@ -165,10 +170,12 @@ impl Manager for Connector {
                 Err(OpenError::Silent) => reasons.push(format!("{name}: no answer")),
                 Err(OpenError::System(error)) => reasons.push(format!("{name}: {error}")),
             }
+
             if is_full && known == Some(at) {
                 break;
             }
         }
+
         let reasons = reasons.join("; ");
         let what = format!("cannot reach a primary ({reasons})");
         Err(match remedy {

@@ -42,6 +42,7 @@ impl Prepared {
     ) -> Result<tokio_postgres::Statement, Error> {
         let types = Vec::from_iter(values.iter().map(type_of));
         let statement = client.prepare_typed(&translated(sql), &types).await?;
+
         let mut all = self.0.borrow_mut();
         if all.len() == MOST_PREPARED {
             all.clear();
@@ -119,6 +120,7 @@ pub(crate) fn translated(sql: &str) -> String {
         };
         is_text ^= after == "'";
     }
+
     out
 }
 
@@ -134,5 +136,6 @@ pub(super) fn owned(row: &Row) -> Result<Vec<Value>, Error> {
         };
         Ok(value.unwrap_or(Value::Null))
     };
+
     (0..row.len()).map(one).collect()
 }

@@ -46,6 +46,7 @@ pub(super) fn client(ca: Option<&str>) -> Option<ClientConfig> {
         roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
+
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
     let trust = Trust {
@@ -53,6 +54,7 @@ pub(super) fn client(ca: Option<&str>) -> Option<ClientConfig> {
         chains: chains.build().ok()?,
         algorithms: provider.signature_verification_algorithms,
     };
+
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .ok()?
@@ -76,6 +78,7 @@ impl ServerCertVerifier for Trust {
         let Err(refusal) = chained else {
             return chained;
         };
+
         let (certificate, host) = (parsed(own)?, host.to_str());
         let flaw = match unfit(&certificate, &host, now) {
             Some(flaw) => flaw,
@@ -144,12 +147,14 @@ fn unfit(certificate: &X509Certificate<'_>, host: &str, now: UnixTime) -> Option
             ),
         });
     }
+
     let mut names = alternative_names(certificate);
     // As in libpq, the common name counts unless there is an alternative name of the host's kind.
     if !names.iter().any(|name| is_ip(name) == is_ip(host)) {
         let common = certificate.subject().iter_common_name().next();
         names.extend(common.and_then(|name| Some(name.as_str().ok()?.to_owned())));
     }
+
     let covers = |name: &String| match (name.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, own))) if !is_ip(host) => domain.eq_ignore_ascii_case(own),
         _ => name.eq_ignore_ascii_case(host),
@@ -167,6 +172,7 @@ fn unfit(certificate: &X509Certificate<'_>, host: &str, now: UnixTime) -> Option
 fn unchained(certificate: &X509Certificate<'_>, host: &str, refusal: &rustls::Error) -> Flaw {
     use CertificateError::{BadSignature, NotValidForNameContext, UnknownIssuer};
     const CA_FILE: &str = "`database.ca_file` (`--database-ca-file` of `dta setup`)";
+
     let what = match refusal {
         _ if is_self_signed(certificate) => {
             return Flaw {
@@ -190,6 +196,7 @@ fn unchained(certificate: &X509Certificate<'_>, host: &str, refusal: &rustls::Er
         }
         other => format!("or its chain is refused: {other}"),
     };
+
     Flaw {
         what,
         remedy: renewal(certificate, host),
@@ -205,13 +212,15 @@ fn renewal(certificate: &X509Certificate<'_>, host: &str) -> String {
             "`ssl_cert_file`",
         ),
     };
+
     let mut names = alternative_names(certificate);
-    // The names come from a stranger's certificate, and go into a shell command.
+    // The names come from an untrusted certificate, and go into a shell command.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:*".contains(c);
     names.retain(|name| name != host && name.chars().all(is_plain));
     names.push(host.to_owned());
     let with_kind = |name: &String| format!("{}:{name}", if is_ip(name) { "IP" } else { "DNS" });
     let names = Vec::from_iter(names.iter().map(with_kind)).join(",");
+
     format!(
         "issue it again with `echo 'subjectAltName={names}' >names && openssl x509 -in server.crt -x509toreq -signkey server.key \
          | openssl x509 -req {signer} -days 365 -extfile names -out new.crt`, \
@@ -229,6 +238,7 @@ fn alternative_names(certificate: &X509Certificate<'_>) -> Vec<String> {
         }
         _ => None,
     };
+
     let extension = certificate.subject_alternative_name().ok().flatten();
     let names = extension.iter().flat_map(|one| &one.value.general_names);
     names.filter_map(text).collect()

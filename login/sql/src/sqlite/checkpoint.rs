@@ -23,7 +23,7 @@ use crate::Result;
 /// So many pages take a few milliseconds to copy.
 const FEW_PAGES: i64 = 500;
 const MOST_PASSES: usize = 4;
-/// Long enough for the queries of a login.
+/// How long a checkpoint waits for readers. This is long enough for the queries of a login.
 const WAIT_FOR_READERS: Duration = Duration::from_millis(10);
 
 pub(super) struct Checkpointer {
@@ -50,6 +50,7 @@ impl Checkpointer {
             writer: Arc::clone(writer),
             observer: Arc::clone(&observer),
         });
+
         let ((checkpointer, calls), own) = (sync_channel(1), Arc::clone(&log));
         let thread = std::thread::Builder::new()
             .name("checkpointer".to_owned())
@@ -60,6 +61,7 @@ impl Checkpointer {
                 }
             })
             .map_err(failed)?;
+
         writer.between_batches().hooks = Some(Hooks {
             observer,
             checkpointer,
@@ -88,11 +90,13 @@ impl Log {
         if !self.observer.is_in_place() {
             return Ok(());
         }
+
         // Returns the log's length, and how much of it the main file has.
         let pass = |mode| -> rusqlite::Result<(i64, i64)> {
             let sql = format!("PRAGMA wal_checkpoint({mode})");
             db.query_one(&sql, [], |row| Ok((row.get(1)?, row.get(2)?)))
         };
+
         let mut before = 0;
         for _ in 0..MOST_PASSES {
             let (length, copied) = pass("PASSIVE")?;
@@ -105,6 +109,7 @@ impl Log {
             }
             before = copied;
         }
+
         let _stopped = self.writer.between_batches();
         match pass(last_mode)? {
             (length @ 0.., copied) if length == copied => {

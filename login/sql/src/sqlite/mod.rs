@@ -82,6 +82,7 @@ impl Sqlite {
         let idle = lock(&self.readers).pop();
         let reader = idle.map_or_else(|| connect_to_read(&self.path), Ok)?;
         self.writer.add_session();
+
         Ok(Session {
             sqlite: self,
             reader: Some(reader),
@@ -116,6 +117,7 @@ impl Session<'_> {
             let _snapshot = self.reader().unchecked_transaction().map_err(Error::from)?;
             return block_in_place(work);
         }
+
         let mut take_turn = || {
             let (done, outcome) = writer.take_turn(&self.connection, (end, waiter), work)?;
             match waiter {
@@ -124,6 +126,7 @@ impl Session<'_> {
             }
             done
         };
+
         // A lone session skips `block_in_place`, which costs as much as the sync. The thread has no other logins to
         // hand on then, and only the scheduling differs.
         match waiter == Waiter::Task || writer.is_quiet() {
@@ -156,6 +159,7 @@ impl Session<'_> {
             let mut rows = statement
                 .query(params_from_iter(values))
                 .map_err(Error::from)?;
+
             while let Some(row) = rows.next().map_err(Error::from)? {
                 take(
                     (0..columns)
@@ -210,6 +214,7 @@ fn connect(path: &Path) -> Result<Connection> {
         path,
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX,
     )?;
+
     for (setting, is_on) in [
         (DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true),
         (DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false),
@@ -222,6 +227,7 @@ fn connect(path: &Path) -> Result<Connection> {
     ] {
         db.set_db_config(setting, is_on)?;
     }
+
     db.busy_timeout(WAIT_FOR_LOCK)?;
     db.set_prepared_statement_cache_capacity(128);
     db.execute_batch("PRAGMA cell_size_check = ON; PRAGMA synchronous = FULL")?;

@@ -137,12 +137,15 @@ impl Writer {
             // A sync may be under way.
             (None, Waiter::Task) => block_in_place(|| lock(&self.connection)),
         };
+
         let is_first = connection.batch.is_none();
         let outcome = connection.join()?;
         slot.replace(Some(connection));
+
         // The other members wait for this batch, so the batch must end even after a panic.
         let done = catch_unwind(AssertUnwindSafe(work));
         let mut connection = slot.take().expect("nobody else takes it");
+
         let is_kept = end == End::Commit && matches!(done, Ok(Ok(())));
         let is_delayed = is_first && is_kept && !self.is_quiet() && connection.has_changes();
         match (is_first, is_kept) {
@@ -152,6 +155,7 @@ impl Writer {
             (false, _) => connection.release(is_kept),
         }
         drop(connection);
+
         if is_delayed {
             let (writer, outcome) = (Arc::clone(self), Arc::clone(&outcome));
             let commit_after_delay = move || writer.commit_after_delay(&outcome);
@@ -160,6 +164,7 @@ impl Writer {
                 Waiter::Task => drop(spawn_blocking(commit_after_delay)),
             }
         }
+
         Ok((done.unwrap_or_else(|panic| resume_unwind(panic)), outcome))
     }
 
@@ -172,6 +177,7 @@ impl Writer {
                     .load(Ordering::Relaxed)
                     .clamp(least, most),
         );
+
         let mut connection = lock(&self.connection);
         if outcome.result.get().is_none() {
             self.commit(&mut connection);
@@ -192,6 +198,7 @@ impl WriteConnection {
             None => "BEGIN IMMEDIATE",
             Some(_) => "SAVEPOINT member",
         })?;
+
         let batch = self.batch.get_or_insert_with(|| Batch {
             outcome: Arc::default(),
             members: 0,
@@ -224,11 +231,13 @@ impl WriteConnection {
         let Some(hooks) = self.hooks.as_ref().filter(|_| self.has_changes()) else {
             return self.execute("COMMIT");
         };
+
         let number = self
             .db
             .prepare_cached(hooks.observer.counting_statement())?
             .query_one([], |row| row.get(0))?;
         self.execute("COMMIT")?;
+
         if self.db.total_changes() - self.logged_from > LONG_LOG {
             self.logged_from = self.db.total_changes();
             // If the channel is full, the checkpointer has a request waiting already.

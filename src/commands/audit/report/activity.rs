@@ -40,6 +40,7 @@ pub(super) fn customers(days: &[String], facts: &Facts) -> Markup {
         let issued: Vec<_> = (0..days.len()).map(on).collect();
         served(&format!("Each day of {customer}"), days, &issued)
     };
+
     html! {
         (table(&head("customer"), &rows, "No customer was issued anything."))
         @for (customer, active) in customers.iter().take(MAX_CHARTS) {

@@ -157,6 +157,7 @@ impl Watch {
         let said = |name: &str| text(fields, name);
         let unsigned = |first| format!("the entries from {first} up to this one had no checkpoint");
         let of_hsm = |done: &str| format!("HSM {} was {done} by {}", said("hsm"), operator(fields));
+
         match entry.event {
             "unsigned-found" => say("unsigned", unsigned(said("first"))),
             "start" => {
@@ -170,6 +171,7 @@ impl Watch {
                     );
                     say("killed", what);
                 }
+
                 let program = (said("binary"), said("config"));
                 let before = self.program.replace(program.clone());
                 if let Some(before) = before.filter(|before| *before != program) {
@@ -341,6 +343,7 @@ impl Watch {
             ),
             _ => {}
         }
+
         found
     }
 }

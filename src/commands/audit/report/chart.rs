@@ -89,7 +89,7 @@ impl Strip {
     }
 }
 
-/// The room for one of so many days.
+/// The width available to each day, in a chart of `days` days.
 fn step(days: usize) -> f64 {
     (WIDTH - 2.0 * MARGIN) / days as f64
 }

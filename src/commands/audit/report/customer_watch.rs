@@ -1,4 +1,4 @@
-//! The rules for the single requests by which a thief gains most: a server share, a lift and a further signing key.
+//! The rules for the single requests by which an attacker gains most: a server share, a lift and a further signing key.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::html::moment;
 enum ServerShare {
     /// The master key is new, so its customer needs the share once.
     Awaited,
-    /// The master key is a part from a split, after which the customer keeps the server share that it has.
+    /// The master key is a threshold share from a split, after which the customer keeps the server share that it has.
     OfSplit,
     /// The entry of the first fetch that was read.
     Fetched { index: u64, time: Timestamp },
@@ -62,6 +62,7 @@ impl CustomerWatch {
             }
             _ => return None,
         };
+
         Some((rule, format!("{}: {what}", said("customer"))))
     }
 
@@ -88,6 +89,7 @@ impl CustomerWatch {
             None => ", perhaps again: that master key is older than the entries that were read"
                 .to_owned(),
         };
+
         let keyid = text(fields, "keyid");
         Some(format!(
             "signing key {keyid} fetched the server share of {key}{why}"
@@ -101,6 +103,7 @@ fn new_signing_key(fields: &Map<String, Value>) -> String {
         text(fields, "keyid"),
         text(fields, "roles")
     );
+
     for (name, words) in [
         ("signed_by", "ordered by signing key"),
         ("approved_by", "approved by"),

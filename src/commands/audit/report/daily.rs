@@ -63,8 +63,8 @@ fn stands_out(count: u64, usual: u64) -> bool {
     count > usual.saturating_mul(FACTOR)
 }
 
-/// The median of the days on which the customer asked for anything. Idle days fill them up to [`ENOUGH_DAYS`], so that
-/// a theft from an idle customer does not become its own measure.
+/// The median of the days on which the customer asked for anything. Idle days pad the list to [`ENOUGH_DAYS`], so that
+/// a theft from an idle customer does not become its own baseline.
 fn usual_of_active_days(active: &Days, of: fn(&Issued) -> u64) -> u64 {
     let mut counts: Vec<_> = active.values().map(of).collect();
     counts.resize(counts.len().max(ENOUGH_DAYS), 0);

@@ -1,4 +1,5 @@
-//! The rule for a client share that is fetched again. Such a share lets a thief of the signing key act as that identity.
+//! The rule for a client share that is fetched again. Such a share lets an attacker with the signing key act as that
+//! identity.
 //!
 //! The log does not say when an enrolment is over. A time permit for the identity shows it, and so does the passing of a
 //! day. Until then, a further fetch is a retry.
@@ -18,13 +19,14 @@ const MOST_IDENTITIES: usize = 3_000_000;
 /// The identities that have got a client share.
 #[derive(Debug)]
 pub(super) struct Enrolments {
-    /// For each identity's fingerprint, the Unix second from which a fetch is no retry.
+    /// For each identity's hash, the Unix second from which a fetch no longer counts as a retry.
     retries_end: HashMap<u64, u64>,
     /// The latest of those times. Later permits change nothing, so their many tags are not read.
     all_retries_end: u64,
     /// For each split, the master key from which its secret first came.
     dealt: BTreeMap<String, String>,
-    /// That first master key for each part, by customer and the part's name. Devices keep their shares in a split.
+    /// That first master key for each threshold share, by customer and key version. Devices keep their shares in a
+    /// split.
     origins: BTreeMap<(String, String), String>,
     most: usize,
     /// The last day on which an identity found no room.
@@ -38,7 +40,7 @@ impl Default for Enrolments {
 }
 
 impl Enrolments {
-    /// Remembers the first `most` identities.
+    /// Remembers the first `capacity` identities.
     fn up_to(most: usize) -> Self {
         Self {
             retries_end: HashMap::new(),
@@ -130,7 +132,8 @@ impl Enrolments {
     }
 }
 
-/// A tag is a MAC, so no customer can choose identities whose fingerprints collide.
+/// A short hash of an identity under one secret. A tag is a MAC, so no customer can choose identities whose hashes
+/// collide.
 fn fingerprint(secret: &(String, String), tag: &IdentityTag) -> u64 {
     let mut hasher = DefaultHasher::new();
     (secret, tag.0).hash(&mut hasher);

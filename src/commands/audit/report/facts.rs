@@ -36,7 +36,7 @@ impl Period {
             .then_some(Self { from, to: end - 1 })
     }
 
-    /// Its days, `YYYY-MM-DD`.
+    /// The period's days, `YYYY-MM-DD`.
     pub(super) fn days(self) -> Vec<String> {
         (self.from..=self.to).map(name_of).collect()
     }
@@ -201,7 +201,7 @@ pub(super) struct Facts {
     pub(super) refusals: Counts<(String, String)>,
     /// Requests refused before a valid signature, by problem.
     pub(super) counted: Counts<String>,
-    /// Entries that are listed individually, by their place on the page.
+    /// Entries that are listed individually, by their section of the page.
     pub(super) lists: BTreeMap<Place, Rows>,
     pub(super) gaps: Gaps,
     pub(super) backups: Backups,
@@ -255,8 +255,8 @@ impl Facts {
             self.gaps.take(gap);
         }
 
-        // Entries before the period set the baseline for anomalies in it. Of the many that are only counted, the rules
-        // need all fields only of the shares.
+        // Entries before the period set the baseline for anomalies in it. Most entries are only counted, and among
+        // those the rules need to parse only the shares.
         self.watch.enrolments.take_permits(entry);
         let day = self.period.day_of(entry.wall());
         let place = Place::of(entry.event);
@@ -289,6 +289,7 @@ impl Facts {
             self.uncommitted = Some(Anomaly::uncommitted(entry, &fields));
         }
         self.notice(found);
+
         self.entries += 1;
         let first = self.range.map_or(entry.index, |(first, _)| first);
         self.range = Some((first, entry.index));
@@ -346,12 +347,14 @@ impl Facts {
             )),
             _ => {}
         }
+
         if !self.other_customers.is_empty() {
             said.push(format!(
                 "There are more than {MAX_ROWS} customers. Those after the first {MAX_ROWS} are counted together, \
                  and the rules about a day's numbers do not check them."
             ));
         }
+
         match self.end {
             None => said.push("There are no entries.".to_owned()),
             Some(time) if !self.period.is_after(time) => said.push(format!(
@@ -360,6 +363,7 @@ impl Facts {
             )),
             Some(_) => {}
         }
+
         said
     }
 
@@ -372,6 +376,7 @@ impl Facts {
         if self.period.is_after(begin) || self.period.is_before(end) {
             return Some("Nothing is known about this period: the entries that were read all lie before it or all after it.".to_owned());
         }
+
         let from = (!self.period.is_before(begin)).then(|| format!("before {}", moment(begin)));
         let to = (!self.period.is_after(end)).then(|| format!("after {}", moment(end)));
         let parts: Vec<_> = from.into_iter().chain(to).collect();
@@ -404,9 +409,11 @@ impl Facts {
             }
             return;
         }
+
         if !matches!(Place::of(event), Place::Activity | Place::Refusals) {
             return;
         }
+
         let customer = text(fields, "customer");
         let is_shown = self.customers.len() < MAX_ROWS || self.customers.contains_key(&customer);
         let days = match is_shown {
@@ -414,6 +421,7 @@ impl Facts {
             false => &mut self.other_customers,
         };
         let issued = days.entry(day).or_default();
+
         match event {
             "client-share" => issued.client_shares += 1,
             "server-share" => issued.server_shares += 1,
@@ -432,6 +440,7 @@ impl Facts {
                     &mut issued.permits,
                     days.saturating_mul(count("identities")),
                 );
+
                 let left_out = count("revoked");
                 if left_out > 0 {
                     add(&mut issued.refused, left_out);
@@ -457,6 +466,7 @@ impl Facts {
                 details,
             ]
         };
+
         match Place::of(entry.event) {
             Place::Activity | Place::Refusals | Place::Backups => {}
             place => {

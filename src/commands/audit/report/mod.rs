@@ -70,6 +70,7 @@ pub(super) fn report(args: ReportArgs) -> Result {
         Error::new(Exit::Usage, "a report must cover 1 to 366 days")
             .remedy_is("pass the first day to --from and the last day to --to")
     })?;
+
     let (log, key) = args.log.open(&args.shard)?;
     let seen = seen::read_all(&args.seen, &key)?;
     let known = seen.checkpoints;
@@ -87,6 +88,7 @@ pub(super) fn report(args: ReportArgs) -> Result {
             if let Some(outdated) = &report.outdated {
                 fields["outdated"] = outdated_fields(outdated);
             }
+
             let missing = report.lacks_shards.then(|| missing(&report).join("; "));
             let checked = checked(&report, told);
             signed = Some(TreeHead {
@@ -106,6 +108,7 @@ pub(super) fn report(args: ReportArgs) -> Result {
         }
         Err(error) => return Err(refusal_with(&args.shard)(error)),
     };
+
     facts.finish();
     let accepted = Vec::from_iter(seen.ended.iter().map(|old| old.compare(&log, signed)));
 
@@ -139,6 +142,7 @@ pub(super) fn report(args: ReportArgs) -> Result {
         );
         accepted.iter().for_each(Comparison::print);
     }
+
     failure.map_or_else(
         || refuse_impossible(impossible),
         |error| Err(refusal(error)),
@@ -163,8 +167,10 @@ fn verified(
     };
     let report = auditor::verify(log, key, options);
     bar.clear();
+
     let report = report?;
     facts.notice_impossible(&report.impossible, report.impossible_count);
+
     let mut entries = SignedEntries::open(log, key, shards)?.with_seen(known);
     while let Some(entry) = entries.next_entry()? {
         facts.take(&entry);
@@ -182,7 +188,7 @@ fn read_what_is_there(log: &Path, shards: &[PathBuf], facts: &mut Facts) {
     }
 }
 
-/// The verification results, with a note if the page covers only the first `told` entries.
+/// The verification results, with a note if the page covers only the first `reported` entries.
 fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
     let mut lines = vec![
         ("entries", report.size.to_string()),
@@ -199,6 +205,7 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
             },
         ),
     ];
+
     if let Some(tiles) = report.tiles {
         lines.push((
             "tiles",
@@ -215,6 +222,7 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
             format!("{}; {signed}", path.display()),
         ));
     }
+
     if let Some(outdated) = &report.outdated {
         let said = format!("{}: {OUTDATED}", said_of(outdated));
         lines.push(("older checkpoint", said));
@@ -229,6 +237,7 @@ fn checked(report: &VerifyReport, told: u64) -> Vec<(&'static str, String)> {
         );
         lines.push(("not in this report", said));
     }
+
     lines
 }
 

@@ -112,6 +112,7 @@ pub(super) fn write(heading: &Heading<'_>, facts: &Facts) -> String {
             }
         }
     };
+
     page.into_string() + "\n"
 }
 
@@ -125,6 +126,7 @@ fn sections(days: &[String], facts: &Facts) -> Vec<Section> {
             "None in the entries that were read."
         }
     };
+
     let listing = |place: Place, id, title, none| {
         let rows = facts.lists.get(&place).cloned().unwrap_or_default();
         Section {
@@ -140,6 +142,7 @@ fn sections(days: &[String], facts: &Facts) -> Vec<Section> {
         count: 0,
         content,
     };
+
     let unchanged = "Nothing was changed.";
     let backups = facts.backups.rows();
     let backups = listed(&["from", "to", "what"], &backups, or_unknown("None."));
@@ -175,11 +178,13 @@ fn sections(days: &[String], facts: &Facts) -> Vec<Section> {
             "The service was neither started nor stopped.",
         ),
     ];
+
     // Events from a later version get a section only if there are any.
     if facts.lists.contains_key(&Place::Unknown) {
         let title = "Events that this program does not recognise";
         sections.push(listing(Place::Unknown, "unknown", title, ""));
     }
+
     sections.extend([
         unlinked("backups", "Backups", backups),
         unlinked("activity", "Activity", activity::customers(days, facts)),
@@ -224,7 +229,8 @@ fn verdict(verdict: &Verdict) -> Markup {
     }
 }
 
-/// An accepted log stands beside the verdict, because the log that verifies may be a rewritten one.
+/// The notice that somebody has accepted a new log. It stands beside the verdict, because the log that verifies may be
+/// a rewritten one.
 fn acceptance(old: &Comparison<'_>) -> Markup {
     html! {
         div.verdict.accepted {

@@ -24,7 +24,7 @@ pub(super) enum Place {
 }
 
 impl Place {
-    /// Every event in the schema has a place.
+    /// The section in which an event appears. Every event in the schema has one.
     pub(super) fn of(event: &str) -> Self {
         match event {
             "client-share" | "server-share" | "time-permits" | "identity-revoked"
@@ -58,7 +58,7 @@ enum Form {
     Plain,
     /// Seconds since 1970.
     Time,
-    /// A digest that also appears in a ceremony's papers.
+    /// A digest that also appears in the ceremony documents.
     Digest,
     /// The digest of a signed request for a key, or the whole proposal of a split.
     DigestOrProposal,
@@ -123,6 +123,7 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
         if name == "wall" && !fields.contains_key("expected") {
             continue;
         }
+
         said.push(match (form, value.as_u64()) {
             (Form::Time, Some(seconds)) => {
                 format!(
@@ -138,6 +139,7 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
             }
             _ => format!("{words} {}", plain(value)),
         });
+
         // A set's threshold is shown with its epoch.
         if name == "epoch"
             && let (Some(m), Some(n)) = (fields.get("m"), fields.get("n"))
@@ -154,6 +156,7 @@ pub(super) fn details(fields: &Map<String, Value>) -> String {
     {
         said.extend(differences(before, after));
     }
+
     said.join("; ")
 }
 
@@ -181,7 +184,7 @@ fn proposed_group(proposal: &Value, names: Option<&Value>) -> String {
         .filter_map(|member| member["number"].as_u64());
     let parties = numbers.max().map(|count| format!(" of {count} parties"));
 
-    // Only this operator vouches for a name, so the authority id stands beside it.
+    // Only this operator attests to a name, so the authority id stands beside it.
     let describe = |at: usize| {
         let name = names.get(at).map_or_else(|| "unnamed".to_owned(), plain);
         match members.get(at) {
@@ -208,6 +211,7 @@ fn differences(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<S
     let mut names: Vec<_> = before.keys().chain(after.keys()).collect();
     names.sort();
     names.dedup();
+
     let changed = names.into_iter().filter_map(|name| {
         let [old, new] = [before, after].map(|policy| policy.get(name));
         let said = |value: Option<&Value>| {

@@ -1,4 +1,5 @@
-//! What happens every night takes one row of the page. Only its exceptions get rows of their own.
+//! The report's tables of gaps and of backups. What happens every night takes one row, and only the exceptions get rows
+//! of their own.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +87,7 @@ pub(super) struct Backups {
     since: Option<Timestamp>,
     pauses: Rows,
     by_user: BTreeMap<String, Repeated>,
-    /// The backups of further users than a table shows.
+    /// How many backups were made by users beyond the table's row limit.
     left_out: u64,
 }
 

@@ -77,6 +77,7 @@ impl Uptime {
                 kind,
             })
         };
+
         let before = self.0;
         self.0 = match (event, before) {
             ("ceremony-init", _) => State::New,
@@ -88,6 +89,7 @@ impl Uptime {
             (_, State::Unknown | State::Up(_)) => State::Up(time),
             (_, state) => state,
         };
+
         match (event, before, self.0) {
             ("start", State::Up(last), _) => gap(last, GapKind::Killed),
             ("start", State::Stopped(since), _) => gap(since, GapKind::Stopped),

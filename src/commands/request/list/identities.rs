@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use base::text;
 use wire::api::IdentityHex;
 
-/// In bytes: 16 million identities.
+/// The largest file, in bytes. That is 16 million identities.
 pub(super) const LONGEST_LIST: u64 = 1 << 30;
 
 pub(super) const REMEDY: &str = "put one identity on each line, as 64 hexadecimal digits; in a table, name the \
@@ -17,7 +17,7 @@ pub(super) const REMEDY: &str = "put one identity on each line, as 64 hexadecima
 /// How many bad lines are listed. The rest are only counted.
 const MOST_NAMED: usize = 10;
 
-/// How many rows decide which sign separates the cells.
+/// How many rows are read to detect the delimiter.
 const SAMPLED_ROWS: usize = 200;
 
 #[derive(Debug, Default)]
@@ -32,6 +32,7 @@ pub fn parse(bytes: &[u8]) -> Result<List, String> {
     let text = text::tidy(&text::decode(bytes).map_err(|error| error.to_string())?);
     let delimiter = find_delimiter(&text);
     let (column, first_line) = find_column(&text, delimiter)?;
+
     let (mut list, mut seen) = (List::default(), HashSet::new());
     let (mut named, mut wrong, mut doubles) = (Vec::new(), 0, 0);
     if rows(&text, delimiter)
@@ -42,6 +43,7 @@ pub fn parse(bytes: &[u8]) -> Result<List, String> {
             "treating everything before line {first_line} as a heading"
         ));
     }
+
     for row in rows(&text, delimiter).skip_while(|row| row.line < first_line) {
         match row.identity(column) {
             Ok(identity) if seen.insert(identity) => list.identities.push(identity),
@@ -52,9 +54,11 @@ pub fn parse(bytes: &[u8]) -> Result<List, String> {
             }
         }
     }
+
     named.extend((wrong > MOST_NAMED).then(|| format!("{wrong} such lines in total")));
     list.notes
         .extend((doubles > 0).then(|| format!("skipped lines that repeat an identity: {doubles}")));
+
     if named.is_empty() {
         Ok(list)
     } else {
@@ -62,8 +66,8 @@ pub fn parse(bytes: &[u8]) -> Result<List, String> {
     }
 }
 
-/// The sign that separates the cells. Other cells may hold the other signs, as `staff;vpn` does. So each sign of the
-/// first row is tried, and the one that reads the table best wins. They are listed from the likeliest.
+/// Detects the character that separates the cells. Cells may contain the other candidates, as `staff;vpn` does. So each
+/// candidate in the first row is tried, and the one that reads the table best wins. The likeliest is listed first.
 fn find_delimiter(text: &str) -> u8 {
     let first = text.lines().find(|line| looks_like_data(line));
     let trials = b"\t;|,"
@@ -95,12 +99,13 @@ impl Trial {
         let Ok((column, first_line)) = find_column(text, delimiter) else {
             return trial;
         };
+
         let is_digits =
             |cell: &str| cell.len() >= 16 && cell.bytes().all(|byte| byte.is_ascii_hexdigit());
         let data = rows(text, delimiter).skip_while(|row| row.line < first_line);
         for row in data.take(SAMPLED_ROWS) {
             match row.identity(column) {
-                // An unlikely sign may cut a cell that lists other hashes, and so pick one of those.
+                // An unlikely delimiter may cut a cell that lists other hashes, and so pick one of those.
                 Ok(_) if !is_likeliest && matches!(column, Column::Any) && row.hashes() > 1 => {
                     trial.wrong += 1;
                 }
@@ -111,6 +116,7 @@ impl Trial {
                 }
             }
         }
+
         trial.has_heading = matches!(column, Column::Named(_)) && trial.found + trial.damaged > 0;
         trial
     }
@@ -175,6 +181,7 @@ fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = Row> {
         .flexible(true)
         .delimiter(delimiter)
         .from_reader(text.as_bytes());
+
     let row = |record: csv::Result<csv::StringRecord>| {
         let record = record.expect("UTF-8 in memory, with rows of any length");
         let position = record.position().expect("it was read");
@@ -187,6 +194,7 @@ fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = Row> {
             record,
         }
     };
+
     reader.into_records().map(row).filter(|row| !row.is_blank())
 }
 
@@ -198,7 +206,7 @@ impl Row {
             .map(|cell| cell.trim_matches([' ', '\t', '=', '"', '\'', ',', ';']))
     }
 
-    /// How many hashes it holds, whole or damaged, wherever they stand.
+    /// How many hashes the row holds in any of its cells, whole or damaged.
     fn hashes(&self) -> usize {
         let runs = self
             .record
@@ -223,6 +231,7 @@ impl Row {
         }) {
             return Err("a quotation mark is not closed".to_owned());
         }
+
         let cell = match column {
             Column::Named(at) => self.cells().nth(at),
             Column::Any => {
@@ -240,6 +249,7 @@ impl Row {
                 }
             }
         };
+
         let cell = cell.unwrap_or_default();
         cell.parse().map_err(|_| cause(cell))
     }

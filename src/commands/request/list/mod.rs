@@ -41,6 +41,7 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
     if !(order.replace && Head::of_file(order.out).is_some()) {
         files::refuse_existing(order.out)?;
     }
+
     let identities = read_list(order.list)?;
     let client = order.target.client()?;
     let path = part_path(order.out);
@@ -53,10 +54,12 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
         encoding: order.encoding.to_string(),
     };
     let mut part = Part::open(&path, &head, &identities, order.replace)?;
+
     let before = part.identities();
     if before > 0 && !outcome::is_chosen() {
         println!("resuming after identity {before} of {}", identities.len());
     }
+
     if before < identities.len() {
         let fetched = wait_naming(&client, fetch_rest(order, &client, &identities, &mut part))?;
         let (done, all) = (part.identities(), identities.len());
@@ -71,6 +74,7 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
             error.remedy_is(remedy)
         })?;
     }
+
     let (permits, revoked) = (part.permits(), part.revoked());
     part.finish(order.out)?;
 
@@ -79,6 +83,7 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
             &serde_json::json!({ "written": order.out.to_string_lossy(), "permits": permits, "revoked": revoked }),
         );
     }
+
     println!("written: {}", order.out.display());
     let people = counted(identities.len() - revoked, "identity");
     println!("permits: {permits}, for {people}");
@@ -98,11 +103,13 @@ async fn fetch_rest(
     let (which, source) = (order.key.which(), order.target.source());
     let chunks = client.permit_chunks(left, order.days, which, source).await;
     let mut chunks = chunks.map_err(failure::client)?;
+
     let bar = bar(part.identities(), identities.len());
     while let Some(chunk) = chunks.next().await.map_err(failure::client)? {
         write(part, &chunk, left, order.encoding)?;
         bar.set_position(part.identities() as u64);
     }
+
     bar.finish_and_clear();
     Ok(())
 }
@@ -112,6 +119,7 @@ fn bar(done: usize, all: usize) -> ProgressBar {
     if console::is_plain() {
         return ProgressBar::hidden();
     }
+
     let style = ProgressStyle::with_template("fetching {bar:32} {pos}/{len} identities, {elapsed}");
     let style = style.expect("the template is well formed");
     let bar = ProgressBar::new(all as u64)
@@ -132,6 +140,7 @@ fn write(
     let chunk = &issued.share;
     let begun = part.begun_here();
     part.begin_chunk(&part::Made::of(issued))?;
+
     let mut permits = chunk.permits.iter().peekable();
     for identity in &left[begun..begun + chunk.identities] {
         if let Some(revoked) = chunk.revoked.iter().find(|one| one.identity == *identity) {
@@ -142,6 +151,7 @@ fn write(
             part.add_permit(identity, permit.day, &share);
         }
     }
+
     part.end_chunk(chunk.identities)
 }
 
@@ -152,6 +162,7 @@ fn read_list(path: &Path) -> Result<Vec<IdentityHex>> {
     let list = identities::parse(&bytes).map_err(|error| {
         wrong(format!("{}: {error}", path.display())).remedy_is(identities::REMEDY)
     })?;
+
     for note in &list.notes {
         console::print_complaint("note: ", &format!("{}: {note}", path.display()));
     }

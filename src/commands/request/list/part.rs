@@ -105,7 +105,7 @@ pub(super) struct Part {
     added: Whole,
 }
 
-/// The complete part of the file.
+/// The counts for the complete part of the file, or for one chunk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Whole {
     identities: usize,
@@ -137,19 +137,24 @@ impl Part {
             let error = format!("another command is writing {}", path.display());
             return Err(Error::new(Exit::Conflict, error));
         }
+
         let length = file.metadata().map_err(failed)?.len();
         let mut text = Zeroizing::new(Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 1));
         file.read_to_end(&mut text).map_err(failed)?;
         if replace && Head::of_file(path).is_some_and(|earlier| earlier != *head) {
             text.clear();
         }
+
         let (made, whole) = read(&text, head, list).map_err(|error| {
             let error = format!("{}: {error}", path.display());
             let remedy = "choose another --out, or delete that file to start over; in a nightly job, pass --replace";
             Error::new(Exit::Conflict, error).remedy_is(remedy)
         })?;
+
+        // Cut off what an interrupted run has left incomplete.
         file.set_len(whole.length as u64).map_err(failed)?;
         file.seek(SeekFrom::End(0)).map_err(failed)?;
+
         let mut part = Self {
             path: path.to_owned(),
             file,
@@ -160,6 +165,7 @@ impl Part {
             chunk: Zeroizing::default(),
             added: Whole::default(),
         };
+
         if whole.length == 0 {
             part.append(&line_of(head))?;
             sync_parent(path).map_err(failed)?;
@@ -202,6 +208,7 @@ impl Part {
                 self.made = Some(made.clone());
             }
         }
+
         self.chunk = Zeroizing::new(Vec::new());
         self.added = Whole::default();
         Ok(())
@@ -251,6 +258,7 @@ impl Part {
                 .and_then(|()| sync_parent(out))
                 .map_err(|error| failed(out, &error));
         }
+
         let renamed =
             base::files::raw::rename_to_new(&self.path, out).and_then(|()| sync_parent(out));
         renamed.map_err(|error| match error.kind() {
@@ -274,6 +282,7 @@ impl Part {
             larger.extend_from_slice(&self.chunk);
             self.chunk = larger;
         }
+
         for text in texts {
             self.chunk.extend_from_slice(text.as_bytes());
         }
@@ -306,6 +315,7 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
         .split_inclusive(|byte| *byte == b'\n')
         .filter(|line| line.ends_with(b"\n"));
     let mut whole = Whole::default();
+
     let Some(first) = lines.next() else {
         return Ok((None, whole));
     };
@@ -321,12 +331,14 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
         ));
     }
     whole.length = first.len();
+
     let Some(second) = lines.next() else {
         return Ok((None, whole));
     };
     let made: Made =
         serde_json::from_slice(second).map_err(|_| "the second line does not list the keys")?;
     whole.length += second.len();
+
     let (mut days, mut length) = (0, whole.length);
     for (number, line) in (3..).zip(lines) {
         length += line.len();
@@ -334,6 +346,7 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
         let due = list.get(whole.identities).ok_or_else(other)?;
         let line: Line = serde_json::from_slice(line).map_err(|_| other())?;
         let day = head.from.plus_days(days);
+
         match (line.day, line.revoked) {
             _ if line.identity != *due => return Err(other()),
             (Some(found), None) if Some(found) == day => days += 1,
@@ -345,6 +358,7 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
             }
             _ => return Err(other()),
         }
+
         if days == u32::from(head.days) {
             whole.permits += usize::from(head.days);
             whole.identities += 1;
@@ -352,6 +366,7 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
             days = 0;
         }
     }
+
     Ok((Some(made), whole))
 }
 

@@ -44,6 +44,7 @@ impl Declared {
                 *known = since.max(*known);
             }
         }
+
         Ok(Self(all))
     }
 
@@ -53,6 +54,7 @@ impl Declared {
             return Err(usage(format!("{keyid:?} is not a key id"))
                 .remedy_is("`dta request key` prints it, as the signing key"));
         }
+
         let mut all = Self::read(&[directory.to_owned()])?.0;
         all.entry(keyid.to_owned()).or_insert_with(unix_seconds);
         let line = |(keyid, since): (&String, &u64)| {

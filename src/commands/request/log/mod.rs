@@ -62,6 +62,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
     let now = Timestamp::from_unix_millis((unix_seconds() + 1) * 1_000);
     check_period(args.since, args.until)?;
     check_period(args.since, Some(now))?;
+
     let path = args.target.config();
     let config = Config::load(path).map_err(failure::config)?;
     let own = config.seen_dir.clone();
@@ -70,6 +71,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
         return Err(usage(what)
             .remedy_is("without its notes, that machine's requests would look like a thief's"));
     }
+
     let client = connect::connect(config, path)?;
     if let Some(keyid) = &args.declare {
         if connect::login_of(path).is_some() {
@@ -79,6 +81,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
         let keyid = keyid.clone().or(client.keyid());
         let keyid = keyid.ok_or_else(|| failure::client(client::ClientError::NoKey))?;
         Declared::add(&own, &keyid)?;
+
         let whose = match client.keyid().filter(|own| *own != keyid) {
             Some(own) => format!(", which is not the key in {} ({own})", path.display()),
             None => String::new(),
@@ -88,6 +91,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
             &format!("the signing key {keyid}{whose}"),
         );
     }
+
     let directories =
         Vec::from_iter(std::iter::once(own.clone()).chain(args.seen_dirs.iter().cloned()));
     let check = Check {
@@ -96,6 +100,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
         declared: Declared::read(&directories)?,
         directories,
     };
+
     let names = match &args.target.dta {
         Some(name) => vec![name.as_str()],
         None => client.names().collect(),
@@ -103,6 +108,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
     let outcomes = wait(futures_util::future::join_all(
         names.iter().map(|name| check.of(name)),
     ))?;
+
     // A D-TA that has served us has confirmed this machine's clock.
     if outcomes.iter().any(|outcome| outcome.is_ok()) {
         NoteFiles::of(&own).remove_old();
@@ -115,6 +121,7 @@ pub(super) fn run(args: &LogArgs) -> Result {
     let Some(keyid) = client.keyid().filter(is_unwatched) else {
         return reported;
     };
+
     let what = format!("the signing key {keyid} is not declared, so a copy of it raises no alarm");
     if args.require_declared && reported.is_ok() {
         return Err(failed(what).remedy_is(TO_DECLARE));
@@ -132,12 +139,13 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    /// An open alarm outranks a log that cannot be read.
+    /// Checks one D-TA's log. An open alarm takes precedence over a log that cannot be read.
     async fn of(&self, dta: &str) -> Result<Statement> {
         let error = match self.read(dta).await {
             Err(error) if error.exit() == base::Exit::Failed => error,
             outcome => return outcome,
         };
+
         let authority = self.client.authority_id(dta).map_err(unread)?;
         for place in Place::all_of(&self.directories[0], authority) {
             let open = place.read().ok().flatten();
@@ -146,6 +154,7 @@ impl Check<'_> {
                 return Err(refused(what).remedy_is(AFTER_AN_ALARM));
             }
         }
+
         Err(error)
     }
 
@@ -161,6 +170,7 @@ impl Check<'_> {
                 cli_support::console::print_complaint("warning: ", &text);
             }
         }
+
         let mut said = client.authorities(Source::One(dta)).await.map_err(unread)?;
         let customer = said
             .pop()
@@ -172,6 +182,7 @@ impl Check<'_> {
             authority,
             &customer.unwrap_or_default(),
         );
+
         let (earlier, log) = (place.read()?, client.logs_accepted(dta).map_err(unread)?);
         let from = match (args.since, &earlier) {
             (None, Some(earlier)) if earlier.log == log => earlier.next,
@@ -186,6 +197,7 @@ impl Check<'_> {
                 client.log_index_at(dta, since).await.map_err(unread)?
             }
         };
+
         let mut to = match args.until {
             Some(until) => Some(client.log_index_at(dta, until).await.map_err(unread)?),
             None => None,
@@ -194,6 +206,7 @@ impl Check<'_> {
             let what = format!("--until lies before entry {from}, where this run would begin");
             return Err(usage(what).remedy_is("pass --since too, or a later time"));
         }
+
         let mut statement = Statement::new(dta, from);
         let mut notes = NoteIndex::of(
             self.directories
@@ -201,12 +214,14 @@ impl Check<'_> {
                 .map(|it| NoteFiles::of(it))
                 .collect(),
         );
+
         let mut page = client.log_page(dta, from, to).await.map_err(unread)?;
         // From here on the end is fixed, so every note of an entry that is read has been written.
         let end = *to.get_or_insert(page.size);
         if let Some(earlier) = earlier.filter(|_| args.since.is_none()) {
             statement.carry_on(earlier, args.acknowledge, &mut notes)?;
         }
+
         loop {
             statement.add(page, &self.declared, &mut notes)?;
             if statement.to >= end {
@@ -226,6 +241,7 @@ impl Check<'_> {
                 page => page.map_err(unread)?,
             };
         }
+
         let proved = client.prove_log(dta).await.map_err(unread);
         let saved = proved.and_then(|unproved| {
             statement.unproved = unproved;
@@ -240,6 +256,7 @@ impl Check<'_> {
                 acknowledged: statement.acknowledged.clone(),
             })
         });
+
         match (saved, alarm(dta, &statement.unknown, statement.unlisted)) {
             // A full disk must not silence an alarm either.
             (Err(error), Some(alarm)) if error.exit() == base::Exit::Failed => {
@@ -260,12 +277,14 @@ fn unread(error: client::ClientError) -> Error {
     {
         return failure::client(error);
     }
+
     if let client::ClientError::Dta { source, .. } = &error
         && let DtaError::Log(unsaved) = &**source
         && matches!(**unsaved, LogError::Keep { .. })
     {
         return failed(error.why_unread()).remedy_is(unsaved.remedy());
     }
+
     let why = failed(format!(
         "cannot tell, because its log cannot be read: {}",
         error.why_unread()
@@ -294,9 +313,11 @@ fn report(outcomes: Vec<(&str, Result<Statement>)>) -> Result {
             }
         }
     }
+
     if is_json() {
         print_json(&json!({ "dtas": statements, "failed": failures }))?;
     }
+
     errors.sort_by_key(|error| error.exit() != base::Exit::Refused);
     errors.into_iter().next().map_or(Ok(()), Err)
 }

@@ -1,4 +1,4 @@
-//! What one D-TA's log says about a customer, beside that customer's notes.
+//! What one D-TA's log says about a customer, compared with that customer's notes of its own requests.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -76,6 +76,7 @@ impl Statement {
             self.acknowledged = self.shown.iter().take(MOST_LISTED).copied().collect();
             return Ok(());
         }
+
         for request in earlier.unknown {
             if !has(notes, &request)? {
                 self.unknown.push(request);
@@ -90,17 +91,20 @@ impl Statement {
             self.gaps.push((self.to, page.next));
         }
         (self.to, self.size) = (page.next, page.size);
+
         for count in page.days {
             let day = self.days.entry(count.day.to_string()).or_default();
             day.permits = day.permits.saturating_add(count.permits);
             day.refused = day.refused.saturating_add(count.refused);
         }
+
         for news in page.news {
             match self.news.len() < MOST_LISTED {
                 true => self.news.push(news),
                 false => self.more_news += 1,
             }
         }
+
         let oldest = unix_seconds().saturating_sub(NoteFiles::KEPT_FOR);
         for request in page.requests {
             let day = self
@@ -114,13 +118,14 @@ impl Statement {
                 "revocation-lifted" => &mut day.lifted,
                 _ => &mut day.splits,
             } += 1;
+
             let since = declared.since(&request.note.keyid);
             if has(notes, &request)? {
                 self.accounted += 1;
             } else if since.is_none_or(|since| request.signed_after() < since.max(oldest)) {
                 *self.cannot_tell.entry(request.note.keyid).or_default() += 1;
             } else if self.shown.contains(&request.note.digest()) {
-                // It is still listed, or acknowledged.
+                // An earlier run has shown this request, so it is still listed, or acknowledged.
             } else if self.unknown.len() < MOST_LISTED {
                 self.unknown.push(request);
             } else {
@@ -145,6 +150,7 @@ impl fmt::Display for Statement {
             size,
             ..
         } = self;
+
         match &self.unproved {
             None => writeln!(
                 out,
@@ -163,6 +169,7 @@ impl fmt::Display for Statement {
             "  read         {} from entry {from} on",
             counted(to.saturating_sub(*from), "entry")
         )?;
+
         if !self.days.is_empty() {
             writeln!(
                 out,
@@ -184,12 +191,14 @@ impl fmt::Display for Statement {
                 "  {name} {client_shares:>8} {server_shares:>7} {permits:>9} {revoked:>8} {lifted:>7} {splits:>7} {refused:>8}"
             )?;
         }
+
         for News { time, text, .. } in &self.news {
             writeln!(out, "  changed      {time} {text}")?;
         }
         if self.more_news > 0 {
             writeln!(out, "  changed      {} more", self.more_news)?;
         }
+
         writeln!(out, "  noted        {}", counted(self.accounted, "request"))?;
         for (keyid, count) in &self.cannot_tell {
             writeln!(
@@ -205,6 +214,7 @@ impl fmt::Display for Statement {
                 to - 1
             )?;
         }
+
         for request in self.unknown.iter().take(MOST_PRINTED) {
             let LoggedRequest {
                 time, index, note, ..

@@ -1,4 +1,4 @@
-//! Turns the customer's configuration and the flags into an order.
+//! Turns the customer's configuration and the flags into a split order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -51,12 +51,14 @@ impl Draft {
         let old = files.parse(&before)?;
         let whole = key_in_use(&old)?;
         check_flags(args, &old)?;
+
         let group = old.together.group();
         let mut document: DocumentMut = before.parse().map_err(failed)?;
         document.remove("group");
         let sections = document
             .remove("dta")
             .and_then(|all| all.into_array_of_tables().ok());
+
         // Each member with its party. The parties get their numbers at the end.
         let mut members: Vec<(Table, usize)> = Vec::new();
         for (at, (section, dta)) in sections.into_iter().flatten().zip(&old.dtas).enumerate() {
@@ -70,6 +72,7 @@ impl Draft {
                 .unwrap_or_default()
                 .to_owned()
         };
+
         members.retain(|(section, _)| !wish.remove.contains(&name_of(section)));
         for (at, path) in wish.add.iter().enumerate() {
             let taken = Vec::from_iter(members.iter().map(|(section, _)| name_of(section)));
@@ -83,6 +86,7 @@ impl Draft {
             let taken = Vec::from_iter(members.iter().map(|(section, _)| name_of(section)));
             members.push((read_section(path, files, &taken)?, *party));
         }
+
         let id_of = |section: &Table| {
             section
                 .get("authority")
@@ -101,6 +105,7 @@ impl Draft {
                 );
             }
         }
+
         let parties = BTreeSet::from_iter(members.iter().map(|(_, party)| *party));
         let number_of =
             |party: usize| u8::try_from(parties.range(..=party).count()).unwrap_or(u8::MAX);
@@ -108,6 +113,7 @@ impl Draft {
             .iter()
             .map(|(section, party)| (name_of(section), number_of(*party)))
             .collect();
+
         let mut sections = ArrayOfTables::new();
         for (mut section, _) in members {
             section.remove("keys");
@@ -116,6 +122,7 @@ impl Draft {
             sections.push(section);
         }
         document.insert("dta", sections.into());
+
         let threshold = wish.threshold.or(group.map(Group::threshold));
         Ok(Self {
             before,
@@ -147,6 +154,7 @@ impl Draft {
         let deals = |name| {
             members().any(|(own, member)| own == name && order.dealer(member.authority).is_some())
         };
+
         self.threshold
             .is_none_or(|threshold| threshold == order.threshold)
             && self
@@ -172,12 +180,14 @@ impl Draft {
             })
         };
         check(self.threshold.unwrap_or(LOWEST_THRESHOLD))?;
+
         let config = files.parse(&self.members)?;
         let pins: Vec<_> = config
             .dtas
             .iter()
             .map(|dta| (dta.authority, node_keys(dta)))
             .collect();
+
         let client = Client::new(config).map_err(failure::client)?;
         // This also verifies that each member knows its keys.
         let survey = client.survey(Source::All, &[], Wait::No).await;
@@ -185,17 +195,20 @@ impl Draft {
         let survey = survey.context(
             "a split needs all its members; leave out one that is gone for good with --remove",
         )?;
+
         let customers = survey
             .offers
             .iter()
             .map(|offer| (offer.dta.clone(), offer.customer.clone()));
         let customers = BTreeMap::from_iter(customers);
         self.check_permit_windows(&pins, &customers)?;
+
         let threshold = match self.threshold {
             Some(threshold) => threshold,
             None => self.choose_threshold(&survey.offers)?,
         };
         check(threshold)?;
+
         let members =
             self.numbers
                 .iter()
@@ -206,6 +219,7 @@ impl Draft {
                     node_keys,
                     number: *number,
                 });
+
         let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(failed)?;
         // Members tell the newer of two splits by this time.
@@ -220,10 +234,12 @@ impl Draft {
             members: members.collect(),
             dealers: self.dealers(&args.wish.dealer, &customers)?,
         };
+
         let names: Vec<_> = self.numbers.into_iter().map(|(name, _)| name).collect();
         order
             .check()
             .map_err(|refusal| refused(named(&refusal.to_string(), &order, &names)))?;
+
         Ok(Journal {
             v: Version1,
             order,
@@ -239,7 +255,7 @@ impl Draft {
         })
     }
 
-    /// The threshold of a first split without `--threshold`. A person is asked, and a script gets it as it is now.
+    /// The threshold of a first split without `--threshold`. A person is asked, and a script keeps the current one.
     fn choose_threshold(&self, offers: &[Offer]) -> Result<u8> {
         let parties = self
             .numbers
@@ -251,6 +267,7 @@ impl Draft {
         let as_now = self
             .threshold_before_rotation(offers)
             .map_or(all, |before| before.clamp(LOWEST_THRESHOLD, parties));
+
         if parties <= LOWEST_THRESHOLD {
             return Ok(as_now);
         }
@@ -263,6 +280,7 @@ impl Draft {
             console::print_complaint("warning: ", &note);
             return Ok(as_now);
         }
+
         let what = format!(
             "The threshold is how many of the {parties} parties are needed. That many can impersonate your users, and the \
              rest may be away. Today it is {as_now}."
@@ -283,7 +301,8 @@ impl Draft {
         }
     }
 
-    /// If each D-TA has made its pinned key after a part, the threshold of that part's group. No D-TA can lower it alone.
+    /// If each D-TA has created its pinned key after a threshold share, the threshold of that share's group. No D-TA
+    /// can lower it alone.
     fn threshold_before_rotation(&self, offers: &[Offer]) -> Option<u8> {
         let of_one = |dta: &DtaPins| {
             let (pinned, offer) = (
@@ -298,6 +317,7 @@ impl Draft {
                     .threshold,
             )
         };
+
         self.old
             .dtas
             .iter()
@@ -307,7 +327,8 @@ impl Draft {
             .max()
     }
 
-    /// A new member counts from its own window how long the old group's permits may last.
+    /// Refuses a new member whose permit window is shorter than the others'. It would underestimate how long the old
+    /// group's permits may last.
     fn check_permit_windows(
         &self,
         pins: &[(AuthorityIdHex, Vec<NodeKey>)],
@@ -320,6 +341,7 @@ impl Draft {
                 own == name && self.old.dtas.iter().any(|dta| dta.authority == *id)
             })
         };
+
         let days = |customer: &CustomerInfo| customer.limits.permit_days;
         let old = customers.iter().filter(|(name, _)| is_old(name));
         let longest = old.map(|(_, customer)| days(customer)).max().unwrap_or(0);
@@ -331,7 +353,7 @@ impl Draft {
         }
     }
 
-    /// All of today's D-TAs, or t parties of a group that serve their pinned parts.
+    /// All of today's D-TAs, or t parties of a group that serve their pinned threshold shares.
     fn dealers(
         &self,
         chosen: &[String],
@@ -353,6 +375,7 @@ impl Draft {
                 commitment: hex(pin.commitment),
                 number,
             };
+
             let mut served = customers
                 .get(&dta.name)
                 .into_iter()
@@ -364,10 +387,12 @@ impl Draft {
                 return Err(refused(format!("the check `own-key` failed for D-TA {}: it does not serve its pinned key {key}", dta.name))
                     .remedy_is("`dta request key` shows what each D-TA serves"));
             }
+
             if number.is_none() || dealers.iter().all(|other| other.number != number) {
                 dealers.push(dealer);
             }
         }
+
         let needed = group.map_or(dealers.len(), |group| group.threshold().into());
         if dealers.len() < needed {
             let what = format!(
@@ -381,6 +406,7 @@ impl Draft {
             );
             return Err(refused(what).remedy_is("keep more members, or name more with --dealer; a dealer can leave in a second split"));
         }
+
         dealers.truncate(needed);
         Ok(dealers)
     }
@@ -403,10 +429,12 @@ fn check_flags(args: &SplitArgs, old: &Config) -> Result {
             .remedy_is("split without it; a second split can remove a member"));
         }
     }
+
     if let Some(name) = wish.dealer.iter().find(|name| wish.remove.contains(name)) {
         return Err(usage(format!("{name} cannot both deal and be removed"))
             .remedy_is("let it deal now, and remove it with a second split"));
     }
+
     match &args.server_share {
         Some(path) => read_server_share(path)?.verify(&key_in_use(old)?.commitment).map_err(|_| {
             refused(format!("{} is not the server share of the key that the configuration pins", path.display()))
@@ -432,6 +460,7 @@ fn key_in_use(config: &Config) -> Result<KeyPin> {
             ),
         );
     }
+
     let pins = config
         .dtas
         .iter()
@@ -442,6 +471,7 @@ fn key_in_use(config: &Config) -> Result<KeyPin> {
             usage("the pinned keys have different suites").remedy_is("pin keys of one suite")
         );
     }
+
     let commitment = Commitment::combine(&Vec::from_iter(pins.iter().map(|pin| pin.commitment)));
     Ok(KeyPin {
         suite: pins[0].suite,
@@ -473,11 +503,13 @@ fn read_section(path: &Path, files: &Files, taken: &[String]) -> Result<Table> {
         }
         None => read_toml(path)?,
     };
+
     document.retain(|key, _| key == "dta");
     let unusable = format!("{} is not the [[dta]] section of one D-TA", path.display());
     files
         .parse(&document.to_string())
         .context(unusable.clone())?;
+
     let sections = document
         .remove("dta")
         .and_then(|all| all.into_array_of_tables().ok());

@@ -1,4 +1,5 @@
-//! `dta request split --finish`: finds the split whose parts the configuration pins, and has its old keys wiped.
+//! `dta request split --finish`: finds the split whose threshold shares the configuration pins, and has its old keys
+//! wiped.
 
 use base::error::{conflict, refused};
 use base::time::unix_seconds;
@@ -23,7 +24,7 @@ const IN_USE_SECONDS: u64 = 86_400;
 const BY_HAND: &str = "put customer.toml.split back, or renew the parts with `dta request split --restart` and finish \
     that. Each operator can also wipe the old keys with `dta customer retire NAME KEY --force`";
 
-/// A split that has given every member its part.
+/// A split that has given every member its threshold share, and whose old keys are still to be wiped.
 pub(super) struct Finish {
     pub(super) order: Order,
     readies: Vec<Signed<Ready>>,
@@ -48,6 +49,7 @@ impl Finish {
         let is_group = config.together.group().is_some();
         let journal = journal.map(|journal| (journal.check_pinned_in(&config), journal));
         let members = Members::of(config, files)?;
+
         let (order, readies) = match journal {
             Some((Ok(()), journal)) => (journal.order.clone(), journal.readies.clone()),
             Some((Err(mismatch), _)) if !is_group => return Err(mismatch),
@@ -67,6 +69,7 @@ impl Finish {
                 ));
             }
         };
+
         Ok(Self {
             order,
             readies,
@@ -74,10 +77,11 @@ impl Finish {
         })
     }
 
-    /// Returns the keys that were wiped, as far as their members name them.
+    /// Finishes the split. Returns the keys that were wiped, as far as their members name them.
     pub(super) async fn carry_out(self, args: &SplitArgs) -> Result<Vec<Wiped>> {
         let carrier = Carrier::new(args, self.order, self.members)?;
         carrier.prepare_finish(&self.readies).await?;
+
         let mut wiped = Vec::new();
         for (dta, recalled) in recall(&carrier.client).await {
             match recalled {
@@ -90,12 +94,14 @@ impl Finish {
                 )),
             }
         }
+
         for one in &wiped {
             args.say(&one.describe());
         }
         if wiped.iter().any(Wiped::is_in_use) {
             agree_to_wipe(&wiped)?;
         }
+
         carrier.finish(&self.readies).await?;
         Ok(wiped)
     }
@@ -132,6 +138,7 @@ fn agree_to_wipe(wiped: &[Wiped]) -> Result {
             &format!("Every member wipes its old keys for good, among them {keys}."),
         );
     }
+
     match !is_watched() || console::ask_yes("Wipe the old keys?")? {
         true => Ok(()),
         false => Err(conflict("the split is not finished, and nothing was wiped")
@@ -139,8 +146,8 @@ fn agree_to_wipe(wiped: &[Wiped]) -> Result {
     }
 }
 
-/// The order and the readies of the split whose parts these members pin. Any one member may supply the order, because
-/// each ready names it by its hash.
+/// The order and the readies of the split whose threshold shares these members pin. Any one member may supply the
+/// order, because each ready names it by its hash.
 async fn recall_split(client: &Client) -> Result<(Order, Vec<Signed<Ready>>)> {
     let (mut orders, mut readies) = (Vec::new(), Vec::new());
     for (_, recalled) in recall(client).await {
@@ -150,12 +157,14 @@ async fn recall_split(client: &Client) -> Result<(Order, Vec<Signed<Ready>>)> {
         orders.extend(recalled.order);
         readies.push(recalled.ready);
     }
+
     let order = orders
         .into_iter()
         .find(|order| readies.iter().all(|ready| ready.split == order.hash()));
     let order = order.ok_or_else(|| {
         conflict("the split's journal is missing, and no member has its order").remedy_is(BY_HAND)
     })?;
+
     let place = |ready: &Signed<Ready>| {
         order
             .members
@@ -166,7 +175,7 @@ async fn recall_split(client: &Client) -> Result<(Order, Vec<Signed<Ready>>)> {
     Ok((order, readies))
 }
 
-/// Asks each member about its pinned part.
+/// Asks each member about its pinned threshold share.
 async fn recall(client: &Client) -> Vec<(&str, Result<Recalled>)> {
     join_all(
         client
@@ -179,6 +188,7 @@ async fn recall(client: &Client) -> Vec<(&str, Result<Recalled>)> {
 async fn recall_at(client: &Client, dta: &str) -> Result<Recalled> {
     let pins = client.pinned(dta).map_err(failure::client)?;
     let (key, pin) = pins.first_key_value().expect("a member pins its part");
+
     let reply = client
         .split_round(dta, json::canonical(&Recall { recall: *key }))
         .await;
@@ -196,6 +206,7 @@ async fn recall_at(client: &Client, dta: &str) -> Result<Recalled> {
             _ => failure::client(error),
         },
     )?;
+
     match serde_json::from_slice(&reply) {
         Ok(Answer::Recalled(recalled))
             if *recalled.ready.says.commitment.as_bytes() == pin.commitment.to_compressed() =>

@@ -53,7 +53,7 @@ impl Journal {
         }
     }
 
-    /// The new group, and the words to read out.
+    /// The new group, and the fingerprint to read out.
     pub(super) fn describe(&self) -> Vec<String> {
         let (order, hash) = (&self.order, self.order.hash());
         let mut lines = vec![format!(
@@ -69,6 +69,7 @@ impl Journal {
             };
             lines.push(format!("  {}  {name}{deals}", member.number));
         }
+
         lines.push(format!("split  {hash}"));
         lines.extend(
             words::lines_of_hash(&hash.0)
@@ -79,7 +80,7 @@ impl Journal {
         lines
     }
 
-    /// The configuration that pins the parts.
+    /// The configuration that pins the threshold shares.
     fn after(&self) -> Result<String> {
         let mut document: DocumentMut = self.members.parse().map_err(failed)?;
         let order = &self.order;
@@ -87,6 +88,7 @@ impl Journal {
             .as_array_of_tables_mut()
             .into_iter()
             .flat_map(|all| all.iter_mut());
+
         for ((section, member), ready) in sections.zip(&order.members).zip(&self.readies) {
             let (mut keys, mut pin) = (Table::new(), Table::new());
             pin["suite"] = value(order.suite.as_str());
@@ -96,6 +98,7 @@ impl Journal {
             section["number"] = value(i64::from(member.number));
             section["keys"] = keys.into();
         }
+
         let (threshold, commitment) = (order.threshold, order.commitment);
         Ok(format!(
             "{}\n\n[group]\nthreshold = {threshold}\ncommitment = \"{commitment}\"\n",
@@ -103,7 +106,7 @@ impl Journal {
         ))
     }
 
-    /// Refuses a configuration that does not pin this split's parts: its servers would stop at the finish.
+    /// Refuses a configuration that does not pin this split's threshold shares: its servers would stop at the finish.
     pub(super) fn check_pinned_in(&self, config: &Config) -> Result {
         let pinned = config.dtas.iter().flat_map(|dta| {
             dta.keys
@@ -117,10 +120,12 @@ impl Journal {
                 *ready.says.commitment.as_bytes(),
             )
         });
+
         let (pinned, parts): (Vec<_>, Vec<_>) = (pinned.collect(), parts.collect());
         if pinned.len() == parts.len() && parts.iter().all(|part| pinned.contains(part)) {
             return Ok(());
         }
+
         Err(
             conflict("the configuration does not pin the parts of the last split").remedy_is(
                 "put back the file that the split wrote, or begin a new split from this one",
@@ -144,6 +149,7 @@ impl Files {
     pub(super) fn lock(config: &Path) -> Result<Self> {
         Config::load(config).map_err(failure::config)?;
         login_server::web::use_proxy_beside(config);
+
         let lock = File::open(directory_of(config).join(".")).map_err(failed)?;
         lock.try_lock().map_err(|_| {
             conflict(format!(
@@ -152,6 +158,7 @@ impl Files {
             ))
             .remedy_is("wait for it, or stop it")
         })?;
+
         Ok(Self {
             config: config.to_owned(),
             _lock: lock,
@@ -185,6 +192,7 @@ impl Files {
         if !path.exists() {
             return Ok(None);
         }
+
         let journal = serde_json::from_str::<Journal>(&files::read_json(&path, LONGEST_FILE)?);
         let journal = journal
             .map_err(|error| error.to_string())
@@ -194,6 +202,7 @@ impl Files {
                     false => Err("it has not one name for each member".to_owned()),
                 },
             );
+
         journal.map(Some).map_err(|cause| {
             failed(format!("{} is damaged", path.display()))
                 .because(cause)
@@ -213,6 +222,7 @@ impl Files {
     pub(super) fn switch(&self, journal: &mut Journal) -> Result {
         let (now, after) = (self.read()?, journal.after()?);
         self.parse(&after)?;
+
         if now != after {
             // The file may have been edited while the split waited. That version is the one to keep.
             if now != journal.before {
@@ -226,6 +236,7 @@ impl Files {
             files::replace_like(&self.old(), now.as_bytes(), &self.config)?;
             files::replace_like(&self.config, after.as_bytes(), &self.config)?;
         }
+
         (journal.is_written, journal.last) = (true, None);
         self.save(journal)
     }

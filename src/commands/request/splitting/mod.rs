@@ -117,12 +117,14 @@ async fn split(args: &SplitArgs, files: &Files) -> Result {
         .make_parts(&mut journal, files)
         .await?;
     }
+
     files.switch(&mut journal)?;
     if is_json() {
         return print_json(
             &json!({ "split": hash, "words": words::of_hash(&hash.0), "state": "written" }),
         );
     }
+
     let next = format!(
         "Wrote {}. Give it to your servers, and reload them. Until `dta request split --finish`, {} works too.",
         cli_support::customer_config(args.config.as_deref()).display(),
@@ -141,12 +143,15 @@ async fn begin_or_resume(args: &SplitArgs, files: &Files) -> Result<Journal> {
         Some(journal) if !journal.is_written && !args.restart => journal,
         before => return begin(args, files, before).await,
     };
-    // Once all have their parts, the configuration may be the new one already, and the flags would mean something else.
+
+    // Once all members have their threshold shares, the configuration may be the new one already, and the flags would
+    // mean something else.
     let is_the_same =
         || Draft::new(args, files).map(|draft| draft.is_that_of(&journal, &args.wish.dealer));
     if !journal.readies.is_empty() || args.wish == Wish::default() || is_the_same()? {
         return Ok(journal);
     }
+
     Err(
         conflict("a split with other members or another threshold is under way").remedy_is(
             "run `dta request split` without options to resume it, or pass --restart to give it up",
@@ -163,6 +168,7 @@ async fn begin(args: &SplitArgs, files: &Files, before: Option<Journal>) -> Resu
             journal.last
         }
     });
+
     let draft = Draft::new(args, files)?;
     // The command that resumes a split would otherwise begin another, if it is run once too often.
     if !args.restart
@@ -172,6 +178,7 @@ async fn begin(args: &SplitArgs, files: &Files, before: Option<Journal>) -> Resu
         return Err(conflict("the last split has written the configuration, but is not finished")
             .remedy_is("run `dta request split --finish`; to renew the parts all the same, pass --restart"));
     }
+
     let journal = Journal {
         last,
         ..draft.into_journal(args, files, made).await?
@@ -186,6 +193,7 @@ async fn finish(args: &SplitArgs, files: &Files) -> Result {
     let mut newest = files.journal().unwrap_or_default();
     let finish = Finish::of(newest.as_mut().and_then(Journal::written), config, files).await?;
     let (hash, old_keys) = (finish.order.hash(), finish.carry_out(args).await?);
+
     if let Some(journal) = &mut newest
         && let Some(written) = journal
             .written()
@@ -194,6 +202,7 @@ async fn finish(args: &SplitArgs, files: &Files) -> Result {
         written.is_finished = true;
         files.save(journal)?;
     }
+
     if is_json() {
         return print_json(&json!({ "split": hash, "state": "finished", "wiped": old_keys }));
     }

@@ -69,7 +69,7 @@ pub(super) struct Carrier<'a> {
 }
 
 impl<'a> Carrier<'a> {
-    /// `members` has those of the order, under any names.
+    /// `members` must include every member of the order, under any name.
     pub(super) fn new(args: &'a SplitArgs, order: Order, members: Members) -> Result<Self> {
         let name_of = |member: &split::Member| {
             let found = members.names.iter().find(|(id, _)| *id == member.authority);
@@ -77,6 +77,7 @@ impl<'a> Carrier<'a> {
                 .map(|(_, name)| name.clone())
                 .ok_or_else(|| conflict(format!("D-TA {} is not configured", member.authority)))
         };
+
         Ok(Self {
             args,
             names: order.members.iter().map(name_of).collect::<Result<_>>()?,
@@ -85,20 +86,23 @@ impl<'a> Carrier<'a> {
         })
     }
 
-    /// The rounds up to the readies.
+    /// Runs the rounds until every member has its threshold share, and has signed that it is ready.
     pub(super) async fn make_parts(&self, journal: &mut Journal, files: &Files) -> Result {
         if journal.dealings.is_empty() {
             (journal.openings, journal.dealings) = self.until(async || self.deal().await).await?;
             files.save(journal)?;
         }
+
         let request = Request {
             openings: journal.openings.clone(),
             dealings: journal.dealings.clone(),
             ..Request::of(self.order.clone())
         };
+
         // Otherwise a new member, together with one that missed a revocation, would give a permit.
         self.until(async || self.sync().await).await?;
         journal.readies = self.round(&request, only!(Ready)).await?;
+
         let transcript = self.checked(
             self.order
                 .check_dealings(&journal.openings, &journal.dealings),
@@ -116,6 +120,7 @@ impl<'a> Carrier<'a> {
             Err(waiting) => return Ok(Err(waiting)),
         };
         self.checked(order.check_openings(&request.openings))?;
+
         let dealers = order
             .dealers
             .iter()
@@ -125,10 +130,11 @@ impl<'a> Carrier<'a> {
         if let Ok(dealings) = &dealings {
             self.checked(order.check_dealings(&request.openings, dealings))?;
         }
+
         Ok(dealings.map(|dealings| (request.openings, dealings)))
     }
 
-    /// Waits until every member has its part in a backup, and all have the same revocations.
+    /// Waits until every member has its threshold share in a backup, and all have the same revocations.
     pub(super) async fn prepare_finish(&self, readies: &[Signed<Ready>]) -> Result {
         self.round(&self.showing(readies)?.0, only!(Kept)).await?;
         self.until(async || self.sync().await).await
@@ -137,9 +143,10 @@ impl<'a> Carrier<'a> {
     /// The last two rounds.
     pub(super) async fn finish(&self, readies: &[Signed<Ready>]) -> Result {
         let (order, (request, transcript)) = (&self.order, self.showing(readies)?);
-        // The sync or a question may have taken longer than the members' word counts.
+        // Ask again, because the members' confirmations may have expired during the sync or a question.
         let kepts = self.round(&request, only!(Kept)).await?;
         self.checked(order.check_kepts(transcript, &kepts, unix_seconds()))?;
+
         self.round(
             &Request {
                 kepts,
@@ -148,6 +155,7 @@ impl<'a> Carrier<'a> {
             only!(Finished),
         )
         .await?;
+
         for (name, ready) in self.names.iter().zip(readies) {
             let infos = self
                 .client
@@ -171,6 +179,7 @@ impl<'a> Carrier<'a> {
             .first()
             .map_or(Hex([0; 32]), |ready| ready.says.transcript);
         self.checked(self.order.check_readies(transcript, readies))?;
+
         let readies = readies.to_vec();
         Ok((
             Request {
@@ -188,6 +197,7 @@ impl<'a> Carrier<'a> {
             }
             synced => synced.context("the revocations could not be synced")?,
         };
+
         for (dta, synced) in synced {
             if synced.added > 0 {
                 self.args.say(&format!(
@@ -239,12 +249,14 @@ impl<'a> Carrier<'a> {
                 Ok(outcome) => return Ok(outcome),
                 Err(waiting) => waiting,
             };
+
             for (name, what) in waiting.iter().filter(|one| !told.contains(*one)) {
                 self.args.say(&format!("waiting for {name}: {what}"));
             }
             if self.args.no_wait {
                 return self.stop_waiting(&waiting);
             }
+
             told = waiting;
             tokio::time::sleep(PAUSE).await;
         }
@@ -268,6 +280,7 @@ impl<'a> Carrier<'a> {
                 .map(|name| self.client.split_round(name, body.clone())),
         )
         .await;
+
         let (mut answers, mut waiting) = (Vec::new(), Vec::new());
         for (name, reply) in names.into_iter().zip(replies) {
             let nonsense = || {
@@ -287,6 +300,7 @@ impl<'a> Carrier<'a> {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(if waiting.is_empty() {
             Ok(answers)
         } else {
@@ -326,6 +340,7 @@ impl<'a> Carrier<'a> {
                 &json!({ "split": hash, "words": words::of_hash(&hash.0), "state": "waiting", "waiting": waiting }),
             )?;
         }
+
         let names: Vec<_> = waiting.iter().map(|(name, _)| name.as_str()).collect();
         let error = conflict(format!("the split is waiting for {}", names.join(", ")));
         Err(failure::temporary(
@@ -338,7 +353,7 @@ impl<'a> Carrier<'a> {
     }
 }
 
-/// Whether a member is merely away.
+/// Whether the error may go away by itself, as when a member is down.
 fn may_pass(error: &Error) -> bool {
     !matches!(error.exit(), Exit::Refused | Exit::Usage | Exit::Conflict)
 }

@@ -9,8 +9,8 @@ use quorum::Share;
 use super::{LONGEST_FILE, OpenedShare, ShareCopy, ShareFileError, ShareFileName, Unsealed};
 use crate::keys::HolderSecrets;
 
-/// Seals `share` to `recipient`, writes it into `dir` and returns its path. `copy` may be a bare number, which means no
-/// PIN.
+/// Encrypts `share` to `recipient`, writes it into `dir` and returns its path. `copy` may be a bare number, which means
+/// no PIN.
 ///
 /// # Errors
 /// [`ShareFileError::File`], including when the file exists, or [`ShareFileError::Seal`].
@@ -31,16 +31,16 @@ pub fn write<'a>(
 /// Opens the share file at `path` with a holder's key. The share must have no PIN.
 ///
 /// # Errors
-/// When the file is unreadable, damaged, not a share file or sealed to another holder. [`ShareFileError::PinNeeded`] if
-/// the share has a PIN.
+/// When the file is unreadable, damaged, not a share file or encrypted to another holder. [`ShareFileError::PinNeeded`]
+/// if the share has a PIN.
 pub fn open(path: &Path, holder: &HolderSecrets) -> Result<OpenedShare, ShareFileError> {
     unseal(path, holder)?.without_pin()
 }
 
-/// Opens the share file at `path` with a holder's key, except for any PIN layer.
+/// Decrypts the share file at `path` with a holder's key, except for any PIN layer.
 ///
 /// # Errors
-/// When the file is unreadable, damaged, not a share file or sealed to another holder.
+/// When the file is unreadable, damaged, not a share file or encrypted to another holder.
 pub fn unseal(path: &Path, holder: &HolderSecrets) -> Result<Unsealed, ShareFileError> {
     Unsealed::from_file(path, &files::read_age(path, LONGEST_FILE)?, holder)
 }

@@ -1,4 +1,4 @@
-//! Share files: one share, sealed to its holder.
+//! Share files: one share, encrypted to its holder.
 //!
 //! `LABEL-SETID-EPOCH-INDEX-COPY.share` is an armoured age file for the holder's recipient. Its plaintext is either the
 //! line `dta share file v1 plain\n` followed by an encoded [`quorum::Share`], or the line `dta share file v1 pin\n`
@@ -153,7 +153,7 @@ pub enum Unsealed {
 }
 
 impl Unsealed {
-    /// Opens the contents of the share file `path` with a holder's key, except for any PIN layer.
+    /// Decrypts the contents of the share file `path` with a holder's key, except for any PIN layer.
     pub fn from_file(
         path: &Path,
         sealed: &[u8],
@@ -179,7 +179,7 @@ impl Unsealed {
         }
     }
 
-    /// The share, opened with `pin` if it needs one.
+    /// The share, decrypted with `pin` if it needs one.
     pub fn with_pin(self, pin: Option<&SharePin>) -> Result<OpenedShare, ShareFileError> {
         match (self, pin) {
             (Self::UnderPin(closed), Some(pin)) => closed.open(pin),
@@ -193,6 +193,7 @@ impl Unsealed {
             let encoded = Zeroizing::new(encoded.to_vec());
             return OpenedShare::decode(encoded, path).map(Self::Plain);
         }
+
         match plaintext.strip_prefix(UNDER_PIN) {
             Some(layer) => UnderPin::parse(layer, path).map(Self::UnderPin),
             None => Err(unknown_form(path, plaintext)),
@@ -227,7 +228,7 @@ impl UnderPin {
         }
     }
 
-    /// Opens the share with its PIN.
+    /// Decrypts the share with its PIN.
     ///
     /// # Errors
     /// [`ShareFileError::WrongPin`]. Also fails if the machine lacks the memory to derive the key.
@@ -243,7 +244,8 @@ impl UnderPin {
     }
 }
 
-/// Seals `plaintext` as an armoured age file, through the recipient's plugin if it has one. `path` names it in errors.
+/// Encrypts `plaintext` as an armoured age file, through the recipient's plugin if it has one. `path` names it in
+/// errors.
 pub fn seal(
     plaintext: &[u8],
     recipient: &ShareRecipient,
@@ -260,7 +262,7 @@ pub fn seal(
     }
 }
 
-/// Like [`seal`], and checks that the holder's key opens the result.
+/// Like [`seal`], and checks that the holder's key decrypts the result.
 pub fn seal_and_open(
     plaintext: &[u8],
     recipient: &ShareRecipient,
@@ -276,7 +278,7 @@ pub fn seal_and_open(
     }
 }
 
-/// The plaintext to seal. `path` names the file in errors.
+/// The plaintext of a share file. `path` names the file in errors.
 fn plaintext(
     copy: ShareCopy<'_>,
     share: &Share,
@@ -298,10 +300,11 @@ fn plaintext(
             plaintext.extend_from_slice(&layer);
         }
     }
+
     Ok(plaintext)
 }
 
-/// Opens a share file without a PIN that arrived as part of a text. `called` names it in errors.
+/// Decrypts a share file without a PIN that arrived as part of a text. `display_name` names it in errors.
 pub fn open_text(
     text: &str,
     called: &str,
@@ -314,7 +317,7 @@ pub fn open_text(
     Unsealed::from_file(path, text.as_bytes(), holder)?.without_pin()
 }
 
-/// Checks that `sealed` is a share file, as far as possible without the key. `path` names it in errors.
+/// Checks that the bytes are a share file, as far as possible without the key. `path` names it in errors.
 pub fn check_file(path: &Path, sealed: &[u8]) -> Result<(), ShareFileError> {
     decryptor(path, sealed).map(drop)
 }
@@ -353,6 +356,7 @@ pub(crate) fn decrypt_with(
 ) -> Result<Zeroizing<Vec<u8>>, ShareFileError> {
     let decryptor = decryptor(path, sealed)?;
     let path = || path.to_owned();
+
     let reader = decryptor
         .decrypt(std::iter::once(identity))
         .map_err(|error| match error {
@@ -377,6 +381,7 @@ pub(crate) fn decrypt_with(
                 reason: "its header was changed",
             },
         })?;
+
     let mut plaintext = Zeroizing::new(Vec::with_capacity(LONGEST_PLAINTEXT + 1));
     reader
         .take(LONGEST_PLAINTEXT as u64 + 1)
@@ -403,6 +408,7 @@ fn decryptor<'s>(
             false => ShareFileError::NotAShareFile(path()),
         }
     })?;
+
     if decryptor.is_scrypt() {
         return Err(ShareFileError::SealedToAPassphrase(path()));
     }

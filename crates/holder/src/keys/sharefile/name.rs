@@ -108,6 +108,7 @@ impl FromStr for ShareFileName {
             .rsplit('-');
         let mut part = || parts.next().ok_or(BadShareFileName);
         let (copy, index, epoch, set_id) = (part()?, part()?, part()?, part()?);
+
         let name = Self {
             set_id: set_id.parse().map_err(|_| BadShareFileName)?,
             epoch: Epoch::new(epoch.parse().map_err(|_| BadShareFileName)?),
@@ -118,6 +119,7 @@ impl FromStr for ShareFileName {
                 .ok_or(BadShareFileName)?,
             copy: copy.parse().map_err(|_| BadShareFileName)?,
         };
+
         // Accept only the canonical spelling, without leading zeros or signs.
         if text.ends_with(&name.to_string()) {
             Ok(name)

@@ -58,7 +58,7 @@ fn is_named_for(node: &Name, serial: &Name) -> bool {
 }
 
 /// The node whose key is on the HSM with this serial number. A node is named after its HSM, or after a set if the
-/// founding or a recovery created it.
+/// initial key ceremony or a recovery created it.
 #[must_use]
 pub fn node_on<'m>(manifest: &'m Manifest, serial: &Name) -> Option<&'m NodeKey> {
     let mut nodes = manifest.node_keys.iter();
@@ -114,6 +114,7 @@ impl HsmChange<'_> {
             serial,
             seal,
         } = &plan.token;
+
         let parts = [
             ("change", self.planned() != plan.change),
             ("token serial", self.key().hsm.as_str() != serial),
@@ -123,6 +124,7 @@ impl HsmChange<'_> {
                 matches!(self, Self::Added(key, _) if key.seal.way() != *seal),
             ),
         ];
+
         let mut parts = parts.into_iter();
         parts.find_map(|(part, differs)| differs.then_some(part))
     }
@@ -144,6 +146,7 @@ impl ChangePlan for HsmPlan {
         if self.succeeds != current.hash() {
             return Err(ExamineError::OtherPredecessor(current.hash()));
         }
+
         let holders = current.sets().flat_map(|(_, set)| set.roster());
         match self.approver_among(holders.map(|holder| holder.sign_key)) {
             None => Ok(()),
@@ -166,7 +169,7 @@ impl ChangePlan for HsmPlan {
 }
 
 impl<'a> Examined<'a, HsmPlan> {
-    /// The HSM that comes or goes.
+    /// The HSM that is added or removed.
     #[must_use]
     pub fn change(&self) -> HsmChange<'a> {
         difference(self.manifest(), self.chain().current()).expect("it was examined")
@@ -184,6 +187,7 @@ pub fn change_between<'m>(
             .map_or("nothing".to_owned(), |h| h.to_string());
         return Err(ExamineError::Follows(predecessor));
     }
+
     let differs = [
         ("authority", next.authority != current.authority),
         ("unlock set", next.unlock != current.unlock),
@@ -196,6 +200,7 @@ pub fn change_between<'m>(
     if let Some((what, _)) = differs.iter().find(|(_, wrong)| *wrong) {
         return Err(ExamineError::More(what));
     }
+
     difference(next, current).ok_or(ExamineError::More("list of HSMs"))
 }
 
@@ -205,12 +210,15 @@ fn difference<'m>(next: &'m Manifest, current: &'m Manifest) -> Option<HsmChange
         true => (next, current),
         false => (current, next),
     };
+
     let hsm = only_more(&longer.hsm_keys, &shorter.hsm_keys)?;
     let node = only_more(&longer.node_keys, &shorter.node_keys)?;
+
     let taken = |other: &HsmKey| other.hsm == hsm.hsm;
     if shorter.hsm_keys.iter().any(taken) || node_on(longer, &hsm.hsm) != Some(node) {
         return None;
     }
+
     Some(match std::ptr::eq(longer, next) {
         true => HsmChange::Added(hsm, node),
         false => HsmChange::Removed(hsm, node),
@@ -222,6 +230,7 @@ fn only_more<'m, T: PartialEq>(longer: &'m [T], shorter: &[T]) -> Option<&'m T> 
     if longer.len() != shorter.len() + 1 {
         return None;
     }
+
     let at = longer
         .iter()
         .zip(shorter)

@@ -96,12 +96,14 @@ impl HsmTranscript {
             change,
             ..
         } = record;
+
         let manifest = chain.current();
         let signatures = chain.manifests().last().map(|last| &last.signatures);
         let holder = |signature: &quorum::ManifestSignature| -> Option<&Holder> {
             manifest.unlock.holder(signature.index)
         };
         let signers = signatures.into_iter().flatten().filter_map(holder);
+
         Self {
             v: Version1,
             ceremony: plan.change.into(),

@@ -87,6 +87,7 @@ impl SetChange {
             let only = these.iter().filter(|person| !those.contains(person));
             only.map(|(name, _)| name.clone()).collect()
         };
+
         Self {
             set,
             before: before.map(|set| set.threshold().into()),
@@ -106,6 +107,7 @@ impl fmt::Display for SetChange {
             Some(before) if before == after => write!(f, "{set} set: {after} as before")?,
             Some(before) => write!(f, "{set} set: {after} instead of {before}")?,
         }
+
         let comes = names(&self.joining, &self.leaving, "new");
         let goes = names(&self.leaving, &self.joining, "old");
         write!(f, "; joining: {comes}; leaving: {goes}")

@@ -55,7 +55,9 @@ impl<'a> Dealing<'a> {
         chain: &'a ManifestChain,
         rng: &mut impl CryptoRng,
     ) -> Result<Self, ReshareError> {
+        // This call fails unless the approvals are for this very plan.
         approved.names_for(plan)?;
+
         let current = chain.current();
         let epoch = current
             .unlock

@@ -53,7 +53,7 @@ pub enum ReshareError {
     KeyNotNeeded(HolderKey),
     #[error("the one-time key of {holder} is not valid: {why}")]
     BadKey { holder: Name, why: &'static str },
-    /// The share has already left under the first key.
+    /// The authority has already released the share, encrypted to the first key.
     #[error("{0} has already brought a different one-time key")]
     SecondKey(Name),
     #[error(
@@ -121,7 +121,7 @@ impl NotWaivable {
     }
 }
 
-/// What is still missing.
+/// The consents, confirmations and one-time keys for which a reshare is still waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Missing {
     /// How many old holders must still consent.
@@ -132,7 +132,7 @@ pub struct Missing {
     pub domain: Vec<Name>,
     /// How many more new holders must confirm in person, regardless of waivers.
     pub present: usize,
-    /// The unconfirmed holders who must first bring a one-time key.
+    /// The unconfirmed holders who must first supply a one-time key.
     pub keys: Vec<Name>,
 }
 
@@ -146,6 +146,7 @@ impl fmt::Display for Missing {
             };
             write!(f, "; {more} of the current set must consent")?;
         }
+
         if !self.confirmations.is_empty() {
             let names: Vec<_> = self.confirmations.iter().map(Name::as_str).collect();
             write!(f, "; not confirmed by {}", names.join(", "))?;
@@ -156,14 +157,17 @@ impl fmt::Display for Missing {
                 self.present
             )?;
         }
+
         if !self.domain.is_empty() {
             let names: Vec<_> = self.domain.iter().map(Name::as_str).collect();
             write!(f, "; domain shares not confirmed by {}", names.join(", "))?;
         }
+
         if !self.keys.is_empty() {
             let names: Vec<_> = self.keys.iter().map(Name::as_str).collect();
             write!(f, "; no one-time key yet from {}", names.join(", "))?;
         }
+
         Ok(())
     }
 }

@@ -102,6 +102,7 @@ impl Reshare {
             node_signature,
             shares,
         } = beginning;
+
         Self {
             session,
             chain,
@@ -133,8 +134,8 @@ impl Reshare {
         &self.proposal.proposal.manifest
     }
 
-    /// The new shares, each sealed to its holder, in index order. Unlock shares come first, then any new domain shares.
-    /// An entry is empty until its holder has brought the one-time key that it needs.
+    /// The new shares, each encrypted to its holder, in index order. Unlock shares come first, then any new domain
+    /// shares. An entry is empty until its holder has supplied the one-time key that it needs.
     pub fn sealed_shares(&self) -> Result<Vec<String>, ReshareError> {
         let seal = |slot: &Slot| {
             let key = self.one_time_key(&slot.holder.sign_key);
@@ -157,6 +158,7 @@ impl Reshare {
         now: Instant,
     ) -> Result<Taken, ReshareError> {
         let holder = named(self.old(), envelope.index, &envelope.holder)?.clone();
+
         let hash = self.manifest().hash();
         let good = signature.index == holder.index
             && signature.name == holder.name
@@ -167,11 +169,13 @@ impl Reshare {
         if !good {
             return Err(ReshareError::NotConsent(holder.name));
         }
+
         match self.session.accept(envelope, now)? {
             Verdict::Accepted { .. } => {}
             Verdict::Duplicate { of, .. } if of == holder.index => {}
             verdict => return Err(ReshareError::Share(verdict)),
         }
+
         let first = self
             .consents
             .insert(holder.index, signature.clone())
@@ -181,17 +185,19 @@ impl Reshare {
 
     /// Checks a one-time key without accepting it, so that the caller can log it before a share leaves.
     ///
-    /// A holder's first key stays. If a second key could replace it, a thief of the key file could fetch the share as
-    /// well as its holder, and nobody would notice.
+    /// A holder's first key stays. If a second key could replace it, an attacker with the key file could fetch the
+    /// share as well as its holder, and nobody would notice.
     pub fn check_key(&self, signed: &SignedOneTimeKey) -> Result<Taken, ReshareError> {
         let key = &signed.key;
         self.check_proposal(&key.manifest)?;
+
         let mut slots = self.shares.iter();
         let holder = slots
             .find(|slot| slot.needs_key() && slot.holder.sign_key == key.sign_key)
             .and_then(|slot| self.manifest().set(slot.kind)?.holder(slot.index))
             .ok_or(ReshareError::KeyNotNeeded(key.sign_key))?
             .clone();
+
         if !signed.is_signed() {
             return Err(ReshareError::NotSigned(holder.name));
         }
@@ -201,6 +207,7 @@ impl Reshare {
                 why,
             });
         }
+
         match self.one_time_key(&key.sign_key) {
             Some(before) if before != key => Err(ReshareError::SecondKey(holder.name)),
             before => Ok(Taken {
@@ -217,7 +224,7 @@ impl Reshare {
         Ok(taken)
     }
 
-    /// The one-time key that this holder has brought, if any.
+    /// The one-time key that this holder has supplied, if any.
     #[must_use]
     pub fn one_time_key(&self, holder: &HolderKey) -> Option<&OneTimeKey> {
         self.keys.get(holder)
@@ -232,6 +239,7 @@ impl Reshare {
             return Err(ReshareError::NotSigned(holder.name));
         }
         self.check_released(SetKind::Unlock, &holder)?;
+
         let before = self.confirmed.insert(holder.index, confirmation.clone());
         let first = before.is_none();
         Ok(Taken { holder, first })
@@ -245,6 +253,7 @@ impl Reshare {
         word.check(self.manifest().hash(), (SetKind::Domain, set))
             .map_err(|_| ReshareError::NotSigned(holder.name.clone()))?;
         self.check_released(SetKind::Domain, &holder)?;
+
         let before = self.escrowed.insert(holder.index, word.clone());
         let first = before.is_none();
         Ok(Taken { holder, first })
@@ -260,12 +269,14 @@ impl Reshare {
         {
             return Err(NotWaivable(waiver.holder.clone()).into());
         }
+
         let signer = self
             .old()
             .holder(waiver.signer)
             .filter(|signer| waiver.is_signed_by(&signer.sign_key))
             .ok_or_else(|| ReshareError::NotSigned(waiver.holder.clone()))?
             .clone();
+
         let signers = self.waivers.entry(absent).or_default();
         let first = signers.insert(signer.index, waiver.clone()).is_none();
         Ok(Taken {
@@ -316,11 +327,13 @@ impl Reshare {
         let open = set.roster().iter().filter(|holder| {
             !self.confirmed.contains_key(&holder.index) && !self.is_waived(holder.index)
         });
+
         let domain = self
             .new_domain()
             .map_or(&[][..], SetDescription::roster)
             .iter();
         let domain = domain.filter(|holder| !self.escrowed.contains_key(&holder.index));
+
         let mut keys = Vec::new();
         for slot in self.shares.iter().filter(|slot| self.awaits_key(slot)) {
             let name = slot.holder.name.to_name();
@@ -328,6 +341,7 @@ impl Reshare {
                 keys.push(name);
             }
         }
+
         let missing = Missing {
             keys,
             consents: usize::from(self.old().threshold().m()).saturating_sub(self.consents.len()),
@@ -335,6 +349,7 @@ impl Reshare {
             domain: domain.map(|holder| holder.name.clone()).collect(),
             present: usize::from(set.threshold().m()).saturating_sub(self.confirmed.len()),
         };
+
         let complete = missing.consents == 0
             && missing.confirmations.is_empty()
             && missing.domain.is_empty()
@@ -354,12 +369,15 @@ impl Reshare {
         if let Some(missing) = self.missing() {
             return Err(ReshareError::Incomplete(missing));
         }
+
         let mut chain = self.chain.clone();
         chain.append(SignedManifest {
             manifest: self.manifest().clone(),
             signatures: self.consents.values().cloned().collect(),
             node_signature: Some(self.node_signature.clone()),
         })?;
+
+        // Prove that the new shares reconstruct their secrets before anything is committed.
         let secret = self.open(&chain, SetKind::Unlock)?;
         if let (Some(_), Some(domain)) = (self.new_domain(), &self.manifest().domain) {
             let secret = self.open(&chain, SetKind::Domain)?;
@@ -367,6 +385,7 @@ impl Reshare {
                 return Err(ReshareError::OtherDomainKey);
             }
         }
+
         let of = |set: &SetDescription, indexes: Vec<ShareIndex>| -> Vec<Holder> {
             let holder = |index| set.holder(index).cloned();
             indexes.into_iter().filter_map(holder).collect()
@@ -374,6 +393,7 @@ impl Reshare {
         let set = &self.manifest().unlock;
         let absent = set.threshold().indexes();
         let absent = absent.filter(|index| !self.confirmed.contains_key(index));
+
         Ok(Successor {
             consented: of(self.old(), self.consents.keys().copied().collect()),
             confirmations: self.confirmed.values().cloned().collect(),
@@ -385,7 +405,7 @@ impl Reshare {
         })
     }
 
-    /// Opens a set of the successor with every share that was dealt.
+    /// Reconstructs the secret of one of the successor's sets, after checking every share that was dealt.
     fn open(&self, chain: &ManifestChain, kind: SetKind) -> Result<QuorumSecret, ReshareError> {
         let mut collector = Collector::of_kind(chain, kind).ok_or(ReshareError::NoDomainSet)?;
         for slot in self.shares.iter().filter(|slot| slot.kind == kind) {

@@ -18,14 +18,14 @@ pub const CONFIRMATION: Purpose = Purpose::new("dta reshare confirmation v1");
 /// The domain separator for an old holder's signature on a waiver.
 pub const WAIVER: Purpose = Purpose::new("dta reshare waiver v1");
 
-/// A new holder's statement that they opened and checked their new share.
+/// A new holder's statement that they decrypted and checked their new share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Confirmation {
     pub v: Version1,
     /// The successor manifest.
     pub manifest: ManifestHash,
-    /// The holder's slot in it.
+    /// The holder's slot in that manifest.
     pub index: ShareIndex,
     /// The name in that slot.
     pub holder: Name,

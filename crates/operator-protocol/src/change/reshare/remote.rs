@@ -1,6 +1,7 @@
 //! A remote holder's answer to a reshare.
 //!
-//! It is public: canonical JSON in [armour](Armoured). Anyone who relays it learns who answered and nothing else.
+//! The answer is public: canonical JSON in [armour](Armoured). Anyone who relays it learns who answered and nothing
+//! else.
 //!
 //! ```text
 //! answer   {"confirmation":CONFIRMATION,"consent":{"envelope":ENVELOPE,"signature":MANIFEST SIGNATURE},
@@ -49,7 +50,7 @@ pub struct ReshareAnswer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Consent {
-    /// The old share, sealed to the session.
+    /// The old share, encrypted to the session's key.
     pub envelope: Envelope,
     /// The signature over the proposed manifest.
     pub signature: ManifestSignature,
@@ -118,6 +119,7 @@ impl ReshareAnswer {
         if document.len() > LONGEST_RESHARE_ANSWER {
             return Err(AnswerFault::TooLong(document.len()));
         }
+
         let answer: Self = serde_json::from_slice(&document)?;
         if answer.is_empty() {
             return Err(AnswerFault::Empty);

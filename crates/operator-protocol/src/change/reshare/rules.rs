@@ -23,6 +23,7 @@ impl ChangePlan for Plan {
         if self.authority != in_force.authority {
             return Err(ExamineError::NotThePlan("authority"));
         }
+
         // Each HSM keeps its sealing method. A plan may omit it, but must not name a different one.
         let differs = |key: &HsmKey| {
             key.hsm.as_str() == self.token.serial && key.seal.way() != self.token.seal
@@ -30,16 +31,20 @@ impl ChangePlan for Plan {
         if self.token.seal != SealWay::AesGcm && in_force.hsm_keys.iter().any(differs) {
             return Err(ExamineError::NotThePlan("sealing method"));
         }
+
         if self.admin.is_some() {
             return Err(ExamineError::AdminSet);
         }
+
         let current = in_force.hash();
         if self.succeeds != Some(current) {
             return Err(ExamineError::OtherPredecessor(current));
         }
+
         if let Some(both) = holder_who_approves(self, in_force) {
             return Err(ExamineError::HolderApproves(both.to_owned()));
         }
+
         // A newly dealt domain set was checked when the plan was read. One that stays is not in the plan, so check it here.
         match (&self.domain, in_force.set(SetKind::Domain)) {
             (None, Some(kept)) => Ok(self.check_apart(SetKind::Unlock, (SetKind::Domain, kept))?),
@@ -74,10 +79,12 @@ fn check_next_epoch(next: &Manifest, current: &Manifest) -> Result<(), ExamineEr
         keys.map(|key| (key.hsm.clone(), key.token_label.clone(), key.seal.way()))
             .collect()
     };
+
     let is_same = |(new, old): (&HsmKey, &HsmKey)| {
         new.key_label == old.key_label || (!new.seal.is_aes_gcm() && new.seal == old.seal)
     };
     let reused = next.hsm_keys.iter().zip(&current.hsm_keys).any(is_same);
+
     let faults = [
         ("predecessor", next.predecessor != Some(current.hash())),
         ("authority", next.authority != current.authority),
@@ -93,6 +100,7 @@ fn check_next_epoch(next: &Manifest, current: &Manifest) -> Result<(), ExamineEr
         ("node keys", next.node_keys != current.node_keys),
         ("check value", next.check_value == current.check_value),
     ];
+
     match faults.iter().find(|(_, wrong)| *wrong) {
         Some((what, _)) => Err(ExamineError::NoSuccessor(what)),
         None => Ok(()),
@@ -129,6 +137,7 @@ fn differs_from(plan: &Plan, next: &Manifest, before: &Manifest) -> Option<&'sta
     if let Some(part) = differs(&plan.unlock, &next.unlock, names) {
         return Some(part);
     }
+
     let names = ("M of N of the domain set", "roster of the domain set");
     match (&plan.domain, &next.domain) {
         (None, kept) => (*kept != before.domain).then_some("domain set"),
@@ -146,6 +155,7 @@ fn differs(
     if set.threshold() != planned.threshold {
         return Some(threshold);
     }
+
     let same = |(holder, planned): (&Holder, &crate::plan::PlannedHolder)| {
         holder.name == planned.name.to_name()
             && holder.sign_key == planned.sign_key

@@ -1,12 +1,12 @@
-//! A new share on its way from the authority to its holder.
+//! Encrypts a new share for its way from the authority to its holder.
 //!
-//! The authority never runs an age plugin, because its process has all the D-TA's secrets. It seals a share to an X25519
-//! or a tagged recipient itself, and the result is already a share file. A holder whose key needs a plugin first brings
-//! a [`OneTimeKey`]:
+//! The authority never runs an age plugin, because its process has all the D-TA's secrets. It encrypts a share to an
+//! X25519 or a tagged recipient itself, and the result is already a share file. A holder whose key needs a plugin first
+//! supplies a [`OneTimeKey`]:
 //!
-//! 1. The holder's tool makes an X25519 key, seals its secret half to the hardware key, and signs both halves.
-//! 2. The authority seals the share to the public half, and sends it with the sealed secret half.
-//! 3. The holder's tool opens the secret half with the hardware key, and the share with the secret half.
+//! 1. The holder's tool generates an X25519 key, encrypts its secret half to the hardware key, and signs both.
+//! 2. The authority encrypts the share to the public half, and sends it with the encrypted secret half.
+//! 3. The holder's tool decrypts the secret half with the hardware key, and the share with the secret half.
 //!
 //! The secret half is never stored in the clear. The tool keeps nothing between steps 1 and 3, so a crash loses nothing.
 //!
@@ -25,15 +25,15 @@ use crate::holder::{ARMOR_BEGINS, PLAIN, ShareRecipient};
 
 /// The domain separator for a holder's signature on a one-time key.
 pub const ONE_TIME_KEY: Purpose = Purpose::new("dta reshare key v1");
-/// The maximum size of a sealed secret half, in bytes. A request must have room for 32 of them.
+/// The maximum size of an encrypted secret half, in bytes. A request must have room for 32 of them.
 pub const LONGEST_SEALED_KEY: usize = 16 * 1024;
 
-/// A key to which the authority seals one holder's shares, in one reshare.
+/// A key to which the authority encrypts one holder's shares, in one reshare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OneTimeKey {
     pub v: Version1,
-    /// The successor manifest. It has a random set id, so no other reshare has the same.
+    /// The successor manifest. It has a fresh set id, so no other reshare has the same.
     pub manifest: ManifestHash,
     /// The holder's signing key in that manifest.
     pub sign_key: HolderKey,
@@ -74,6 +74,7 @@ impl OneTimeKey {
         {
             return Err("its secret half is not an armoured age file of at most 16 KiB");
         }
+
         let recipient = self.recipient.as_str().parse::<ShareRecipient>().ok();
         recipient
             .filter(|recipient| !recipient.is_hardware())
@@ -93,12 +94,12 @@ impl SignedOneTimeKey {
     }
 }
 
-/// Why the authority cannot seal a share.
+/// Why the authority cannot encrypt a share.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct CannotSeal(String);
 
-/// Seals an encoded share for the holder with this recipient. The text is empty while a one-time key is awaited.
+/// Encrypts an encoded share for the holder with this recipient. The text is empty while a one-time key is awaited.
 pub(super) fn seal(
     encoded: &[u8],
     recipient: &ShareRecipient,
@@ -113,9 +114,11 @@ pub(super) fn seal(
         }
         (Some(_), None) => return Ok(String::new()),
     };
+
     let mut plaintext = Zeroizing::new(Vec::with_capacity(PLAIN.len() + encoded.len()));
     plaintext.extend_from_slice(PLAIN);
     plaintext.extend_from_slice(encoded);
+
     let sealed = recipient.seal(&plaintext);
     let sealed = sealed.map_err(|error| CannotSeal(error.to_string()))?;
     Ok(format!("{before}{sealed}"))
@@ -127,7 +130,7 @@ pub fn awaits_key(sealed: &str) -> bool {
     sealed.is_empty()
 }
 
-/// Separates an entry of a request's `shares` into the sealed one-time key, if there is one, and the share file.
+/// Separates an entry of a request's `shares` into the encrypted one-time key, if there is one, and the share file.
 #[must_use]
 pub fn split_new_share(sealed: &str) -> (Option<&str>, &str) {
     match sealed.rfind(ARMOR_BEGINS) {

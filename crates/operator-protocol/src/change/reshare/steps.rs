@@ -50,7 +50,7 @@ pub fn consent(name: impl Display) -> Step {
     Step::new("consent", line)
 }
 
-/// A new holder has confirmed. `key` is the one-time key that the share was sealed to, if any.
+/// A new holder has confirmed. `key` is the one-time key that the share was encrypted to, if any.
 pub fn share(plan: &Plan, index: ShareIndex, name: &Name, key: Option<&OneTimeKey>) -> Step {
     let n = plan.unlock.threshold.n();
     Step::new(

@@ -136,6 +136,7 @@ impl ReshareTranscript {
             successor,
             ..
         } = record;
+
         let manifests = successor.chain.manifests();
         let manifest = successor.chain.current();
         let (left_behind, changes) = match manifests {
@@ -145,6 +146,7 @@ impl ReshareTranscript {
             ),
             _ => (Vec::new(), Vec::new()),
         };
+
         let set = &manifest.unlock;
         Self {
             v: Version1,

@@ -1,4 +1,4 @@
-//! What a cell of a list says.
+//! Parses single cells of a list of users.
 
 use base::text::is_invisible;
 
@@ -37,7 +37,7 @@ pub(super) fn decoded(cell: &str) -> String {
     }
 }
 
-/// A real name is only shown, so one that was pasted with a tab or a mark of direction is mended.
+/// A real name is only displayed, so a pasted tab or direction mark is removed instead of refused.
 pub(super) fn real_name(cell: &str) -> String {
     match hidden_in(cell) {
         None => cell.to_owned(),
@@ -57,6 +57,7 @@ pub(super) fn address(cell: &str) -> &str {
     {
         return cell;
     }
+
     let rest = cell.split_once("SMTP:").unwrap_or_default().1;
     let host = rest.find('@').unwrap_or_default();
     &rest[..rest[host..]

@@ -107,7 +107,7 @@ const TITLES: [(Use, &str, &str); 20] = [
     (Use::AccountType, "kind of entry", "samaccounttype"),
 ];
 const GROUPS: &str = "groups group memberof gruppen gruppe";
-/// An administrator's lock. Any other time comes from wrong passwords, which a stranger can type.
+/// The lock time that marks an administrator's lock. Any other time comes from wrong passwords, which anybody can type.
 const LOCKED_FOR_GOOD: &str = "000001010000";
 /// A column `id` may hold the numbers of the lines, which would pass accounts from one person to the next.
 const SHORTEST_ID: usize = 16;
@@ -120,9 +120,9 @@ pub(super) const MOST_COLUMNS: usize = 500;
 
 pub(super) struct Columns<'h> {
     titles: Vec<&'h str>,
-    /// Each column that is read, by its place. Where several have one use, the best comes first.
+    /// Each column that is read, with its index. Where several have one role, the best comes first.
     used: Vec<(usize, Use, &'static str)>,
-    /// Of each column of groups, by its place.
+    /// The style of each column of groups, by its index.
     styles: HashMap<usize, Style>,
 }
 
@@ -134,17 +134,20 @@ impl<'h> Columns<'h> {
             source,
             ..
         } = table;
+
         let mut titles = Vec::from_iter(heading);
         while titles.pop_if(|title| title.is_empty()).is_some() {}
         if titles.len() > MOST_COLUMNS {
             return Err(too_many_columns());
         }
+
         let keys = Vec::from_iter(titles.iter().map(|title| key_of(title)));
         let mut columns = Self {
             titles,
             used: Vec::new(),
             styles: HashMap::new(),
         };
+
         if let Some(title) = id_column {
             let at = keys.iter().position(|key| *key == key_of(title));
             let at = at.ok_or_else(|| {
@@ -155,6 +158,7 @@ impl<'h> Columns<'h> {
             })?;
             columns.used.push((at, Use::Id, "stable id"));
         }
+
         for (purpose, label, wanted) in TITLES {
             let mut wanted = Vec::from_iter(wanted.split(' '));
             if matches!((source, purpose), (Source::Ldif, Use::Name | Use::Email)) {
@@ -174,11 +178,13 @@ impl<'h> Columns<'h> {
                     matches!((source, key), (Source::Ldif, "uid") | (Source::Scim, "id"))
                         || fits(purpose, key, values(*at))
                 }));
+
                 if purpose == Use::Groups {
                     let is_structured = !matches!(source, Source::Lines { .. });
                     let style = |at: &usize| (*at, Style::of(values(*at), is_structured));
                     columns.styles.extend(places.iter().map(style));
                 }
+
                 if takes_several(purpose) || (columns.place(purpose).is_none() && places.len() == 1)
                 {
                     columns
@@ -192,6 +198,7 @@ impl<'h> Columns<'h> {
                 }
             }
         }
+
         let wanted = match (
             columns.place(Use::Name).or(columns.place(Use::Email)),
             source,
@@ -215,11 +222,12 @@ impl<'h> Columns<'h> {
         self.used.iter().all(|(at, ..)| *at < row.len())
     }
 
-    /// Still without people.
+    /// A roster that describes these columns, and has no people yet.
     pub(super) fn roster(&self) -> Roster {
         let is_ignored = |at: &usize| {
             self.used.iter().all(|(used, ..)| used != at) && !self.titles[*at].is_empty()
         };
+
         Roster {
             people: Vec::new(),
             spared: Vec::new(),
@@ -254,6 +262,7 @@ impl<'h> Columns<'h> {
                 "this looks like a second heading, with other columns; import one list".to_owned(),
             );
         }
+
         Ok(())
     }
 
@@ -272,6 +281,7 @@ impl<'h> Columns<'h> {
                 ..Person::default()
             }
         };
+
         let all = (0..=self.surplus(row).min(MOST_COLUMNS)).map(moved_by);
         // An attribute of LDAP can have several values.
         let by_each_name = |person: Person| match serde_json::from_str::<Vec<String>>(&person.name)
@@ -282,6 +292,7 @@ impl<'h> Columns<'h> {
             })),
             Err(_) => vec![person],
         };
+
         let all = all.flat_map(by_each_name);
         all.filter(|person| *person != Person::default()).collect()
     }
@@ -298,6 +309,7 @@ impl<'h> Columns<'h> {
                     .to_owned(),
             );
         }
+
         let cell = |at: usize| row.get(at).unwrap_or_default();
         let is_out =
             |&(at, purpose, _): &(usize, Use, &str)| shuts_out(purpose, cell(at), now) == Ok(true);
@@ -307,6 +319,7 @@ impl<'h> Columns<'h> {
                 && cell(at).ends_with('$')
                 && ["samaccountname", "uid"].contains(&&*key_of(self.titles[at]))
         };
+
         if self
             .used
             .iter()
@@ -314,6 +327,7 @@ impl<'h> Columns<'h> {
         {
             return Ok(None);
         }
+
         let mut groups = None::<Vec<_>>;
         for &(at, purpose, _) in &self.used {
             let unreadable = |expected| {
@@ -348,6 +362,7 @@ impl<'h> Columns<'h> {
                 _ => {}
             }
         }
+
         let text = |purpose| self.place(purpose).map(|at| cell(at).to_owned());
         let real_name = |purpose| self.place(purpose).map(|at| cells::real_name(cell(at)));
         let named_by = self
@@ -366,6 +381,7 @@ impl<'h> Columns<'h> {
             family_name: real_name(Use::FamilyName),
             stable_id: text(Use::Id).filter(|id| !id.is_empty()),
         };
+
         match &person.name {
             name if name.is_empty() => Err(format!(
                 "the column {:?} is empty, and it names the user",
@@ -385,7 +401,8 @@ impl<'h> Columns<'h> {
         (row.len() - empty).saturating_sub(self.width())
     }
 
-    /// Microsoft's tools leave that out unless they are asked for it, or write the column without values.
+    /// Whether the list should say who is disabled, but does not. Microsoft's tools leave that out unless they are
+    /// asked for it, or write the column without values.
     fn hides_who_is_disabled(&self) -> bool {
         let telling = [Use::Enabled, Use::Disabled, Use::Status, Use::Flags];
         let expected = "userprincipalname samaccountname enabled accountenabled status";
@@ -397,7 +414,7 @@ impl<'h> Columns<'h> {
                 .any(|key| expected.split(' ').any(|one| one == key))
     }
 
-    /// From the first such column that has one.
+    /// The language from the first language column that has one.
     fn language(&self, row: &StringRecord) -> Option<String> {
         self.place(Use::Language)?;
         let mut places = self
@@ -567,6 +584,7 @@ fn key_of(title: &str) -> String {
     if title.contains(" [accountEnabled] ") || title.to_lowercase().starts_with("block sign") {
         return "blocksignin".to_owned();
     }
+
     let title = title.split('[').next().unwrap_or_default().to_lowercase();
     let bare = ["user.", "profile.", "attributes.", "name."]
         .iter()

@@ -30,6 +30,7 @@ fn readings(cell: &str) -> Option<Vec<Seconds>> {
     if ["0", "never", "<never>", "(never)", "19700101000000z"].contains(&&*lower) {
         return Some(vec![Seconds::MAX]);
     }
+
     if let Ok(ticks) = cell.parse::<i64>() {
         return (cell.len() >= 18).then(|| vec![YEAR_1601 + ticks / TICKS_IN_A_SECOND]);
     }
@@ -40,12 +41,14 @@ fn readings(cell: &str) -> Option<Vec<Seconds>> {
     if let Some(rest) = cell.strip_prefix("/Date(") {
         return Some(vec![rest.strip_suffix(")/")?.parse::<i64>().ok()? / 1_000]);
     }
+
     let mut words = Vec::from_iter(cell.split(|c: char| !c.is_ascii_digit()));
     words.retain(|word| !word.is_empty());
     // LDAP's generalized time (RFC 4517, section 3.3.13).
     if let Some(&all) = words.first().filter(|all| matches!(all.len(), 12 | 14)) {
         words = vec![&all[..4], &all[4..6], &all[6..8], &all[8..10], &all[10..12]];
     }
+
     let number = |at: usize| words.get(at)?.parse::<u16>().ok();
     let (first, second, third) = (number(0)?, number(1)?, number(2)?);
     let dates = match (words[0].len(), words[2].len()) {
@@ -54,11 +57,13 @@ fn readings(cell: &str) -> Option<Vec<Seconds>> {
         (_, 4) => vec![(third, second, first), (third, first, second)],
         _ => return None,
     };
+
     let [hour, minute] = [3, 4].map(|at| Seconds::from(number(at).unwrap_or_default()));
     let hour = match (lower.ends_with("am"), lower.ends_with("pm")) {
         (false, false) => hour,
         (_, is_pm) => hour % 12 + 12 * Seconds::from(is_pm),
     };
+
     let time_of = |(year, month, day): (u16, u16, u16)| {
         let month = u8::try_from(month).ok()?.try_into().ok()?;
         let date = Date::from_calendar_date(year.into(), month, day.try_into().ok()?).ok()?;

@@ -31,6 +31,7 @@ impl Style {
                 None => style.avoids_commas |= divided(cell, is_divider).len() > 1,
             }
         }
+
         style
     }
 
@@ -52,10 +53,12 @@ impl Style {
                 (divided(inner, |c| c == close).len() == 1).then_some(inner)
             });
         let text = inner.unwrap_or(cell);
+
         let kinds = [";", "|", "\r\n"]
             .into_iter()
             .filter(|kind| divided(text, |c| kind.contains(c)).len() > 1)
             .count();
+
         let (mut groups, mut has_commas) = (Vec::new(), false);
         for part in divided(text, is_divider) {
             let pieces = divided(part, |c| c == ',');
@@ -63,11 +66,13 @@ impl Style {
             let plain = Vec::from_iter(plain.copied());
             let taken: usize = plain.iter().map(|piece| piece.len() + 1).sum();
             let rest = part.get(taken..).unwrap_or_default();
+
             let named = plain.iter().filter(|piece| !bare(piece).is_empty());
             has_commas |= named.count() + usize::from(!rest.is_empty()) > 1;
             groups.extend(plain.into_iter().map(bare).chain(distinguished_names(rest)));
         }
         groups.retain(|group| !group.is_empty());
+
         let may_be_in_a_name = kinds > 0
             || ((self.avoids_commas || self.is_structured)
                 && inner.is_none()
@@ -77,6 +82,7 @@ impl Style {
             |group: &&str| is_distinguished(group) && divided(group, |c| c == ',').len() == 1;
         let is_cut_up =
             groups.iter().any(is_a_stump) && !groups.iter().all(|group| is_distinguished(group));
+
         let is_unclear = kinds > 1
             || is_cut_up
             || (has_commas && may_be_in_a_name)
@@ -114,6 +120,7 @@ pub(super) fn has_objects(cell: &str) -> bool {
         starts.iter().any(|start| text.starts_with(start))
             || (text.starts_with("System.") && text.ends_with("[]"))
     };
+
     is_an_object(cell) || as_list(cell).is_some_and(|all| all.iter().any(|one| is_an_object(one)))
 }
 
@@ -145,6 +152,7 @@ fn divided(text: &str, divides: impl Fn(char) -> bool) -> Vec<&str> {
         }
         begins_a_name = c == ',' || is_divider(c) || (begins_a_name && " [{".contains(c));
     }
+
     parts.push(&text[start..]);
     parts
 }
@@ -156,7 +164,8 @@ fn bare(group: &str) -> &str {
     inner().unwrap_or(group)
 }
 
-/// Their commas belong to them. The next begins with the first `CN=` after a `DC=`.
+/// Splits a run of distinguished names, whose commas belong to them. The next name begins with the first `CN=` after a
+/// `DC=`.
 fn distinguished_names(text: &str) -> Vec<&str> {
     let (lower, mut starts) = (text.to_ascii_lowercase(), vec![0]);
     let mut before = 0;
@@ -166,6 +175,7 @@ fn distinguished_names(text: &str) -> Vec<&str> {
         }
         before = at;
     }
+
     starts.push(text.len());
     starts
         .windows(2)

@@ -61,6 +61,7 @@ fn top_of(text: &str, from: usize) -> Vec<Line<'_>> {
     let mut top = Vec::new();
     let mut start = from;
     let mut is_quoted = false;
+
     for (at, byte) in (from..).zip(text[from..end].bytes()) {
         is_quoted ^= byte == b'"' && !text[start..].starts_with('#');
         if at + 1 == end || (!is_quoted && lines::ends_line(text.as_bytes(), at)) {
@@ -72,6 +73,7 @@ fn top_of(text: &str, from: usize) -> Vec<Line<'_>> {
             break;
         }
     }
+
     top
 }
 
@@ -94,6 +96,7 @@ fn place_of_heading(top: &[Line<'_>]) -> Option<usize> {
         }
         place = next;
     }
+
     Some(place)
 }
 
@@ -105,6 +108,7 @@ impl<'t> Line<'t> {
             .from_reader(text.as_bytes());
         let record = reader.into_records().next().and_then(Result::ok);
         let record = record.unwrap_or_default();
+
         Self {
             at,
             text,
@@ -122,6 +126,7 @@ impl<'t> Line<'t> {
         let Some(column) = self.naming_column() else {
             return false;
         };
+
         let title = &self.cells[column];
         // "Name:" labels the cell beside it, and "user" is also a role.
         let is_weak =
@@ -134,6 +139,7 @@ impl<'t> Line<'t> {
         let name = upper.naming_column().and_then(|at| self.cells.get(at));
         let is_no_person =
             upper.filled() == 1 || name.is_some_and(|name| columns::is_of_a_field(name));
+
         let is_a_remark = upper.is_comment() && upper.filled() == 1;
         let least = if is_a_remark {
             1

@@ -35,7 +35,7 @@ struct Wrapped {
     others: Map<String, Value>,
 }
 
-/// Filled one entry at a time, so that the whole file is never in memory as a tree.
+/// Builds the table one entry at a time, so that the whole file is never in memory as a tree.
 #[derive(Default)]
 pub(super) struct Entries {
     places: HashMap<String, usize>,
@@ -57,6 +57,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
         let entries: Entries = serde_json::from_str(text).map_err(explained)?;
         return entries.finish(Source::Json);
     }
+
     let all: Wrapped = serde_json::from_str(text).map_err(explained)?;
     let resources = match (all.resources, scim::attribute(&all.others, "resources")) {
         (None, Some(list)) => resources(list).map_err(explained)?,
@@ -64,6 +65,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
     };
     let entries = all.users.xor(resources);
     let entries = entries.ok_or_else(|| explained(Error::missing_field("users")))?;
+
     match sign_of_pages(&all.others, entries.rows.len() + entries.others) {
         Some(member) => Err(format!(
             "this is only one page of the directory, as its member {:?} shows; join all pages into one list",
@@ -82,6 +84,7 @@ fn sign_of_pages(members: &Map<String, Value>, count: usize) -> Option<&str> {
         let is_among = |keys: &str| keys.split(' ').any(|known| known == key);
         let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
         let is_over = |most: usize| number.is_some_and(|number| number > most as u64);
+
         let is_set = match value {
             Value::Object(inner) if is_among(ABOUT_PAGES) => return sign_of_pages(inner, count),
             Value::Object(inner) => inner.values().any(|value| !value.is_null()),
@@ -95,6 +98,7 @@ fn sign_of_pages(members: &Map<String, Value>, count: usize) -> Option<&str> {
             Value::Bool(is_true) => *is_true,
             _ => is_over(0),
         };
+
         let says_so = (is_set && (key.starts_with("next") || is_among(MORE)))
             || (is_among(TOTALS) && is_over(count))
             || (is_among("start offset skip") && is_over(0))
@@ -122,6 +126,7 @@ fn explained(error: serde_json::Error) -> String {
             error.column()
         );
     }
+
     format!(
         "{what}; JSON must be one list of users in [ ], alone or as \"users\", \"value\" or \"Resources\""
     )
@@ -132,6 +137,7 @@ impl Entries {
         if self.rows.len() == MOST_ROWS {
             return Err(too_many_people());
         }
+
         let mut row = Vec::new();
         // Exporters write null for what they have not fetched, so null alone makes no column.
         let members = entry.into_iter().flat_map(flattened);
@@ -147,6 +153,7 @@ impl Entries {
             row.resize(row.len().max(at + 1), String::new());
             row[at] = text;
         }
+
         self.rows.push((number, row.into()));
         Ok(())
     }

@@ -50,6 +50,7 @@ pub(super) fn is_ldif(text: &str) -> bool {
 pub(super) fn table(text: &str) -> Result<Table, String> {
     let entries = entries_of(text)?;
     let groups = Groups::of(&entries);
+
     let (mut table, mut memberships) = (Entries::default(), Memberships::default());
     let (mut others, mut without_primary) = (0, 0);
     for entry in &entries {
@@ -58,11 +59,13 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
             others += usize::from(!is_group);
             continue;
         }
+
         let (mut members, own) = (entry.members(), groups.of_person(entry));
         // One line of a group's entry can stand for a long name, so the file's size does not limit these.
         memberships.add(own.iter().copied())?;
         without_primary +=
             usize::from(!entry.primary_ties().is_empty() && groups.primary_of(entry).is_empty());
+
         if members.remove(SOME_GROUPS).is_some() {
             members.insert("memberof".to_owned(), cells::CUT_OFF.into());
         } else if groups.have_members || !own.is_empty() {
@@ -70,6 +73,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
         }
         table.add(entry.line, members)?;
     }
+
     let mut table = table.finish(Source::Ldif)?;
     let notes = [
         (
@@ -132,6 +136,7 @@ impl<'e> Groups<'e> {
                 (spellings.get(&key).copied().unwrap_or(dn), key)
             });
         }
+
         for group in entries.iter().filter(|entry| !entry.is_deleted()) {
             let by_dn = ["member", "uniquemember"]
                 .iter()
@@ -143,16 +148,19 @@ impl<'e> Groups<'e> {
                 ))
             });
             let by_uid = group.values("memberuid").iter().cloned().map(Tie::Uid);
+
             let is_group = group.is_group() || groups.are_named.contains(&group.key);
             let as_primary = (is_group && !group.is_of(PERSON_CLASSES))
                 .then(|| group.numbers_as_a_group())
                 .into_iter()
                 .flatten();
+
             for tie in by_dn.chain(by_uid).chain(as_primary) {
                 groups.by_member.entry(tie).or_default().push(group);
             }
             groups.have_members |= group.has_any(&MEMBERS);
         }
+
         groups
     }
 
@@ -175,6 +183,7 @@ impl<'e> Groups<'e> {
             .values("memberof")
             .iter()
             .map(|dn| &self.by_spelling[&**dn]);
+
         let ties = person
             .values("uid")
             .iter()
@@ -188,6 +197,7 @@ impl<'e> Groups<'e> {
         let by_entries = by_entries
             .chain(self.primary_of(person))
             .map(|group| (&*group.dn, &group.key));
+
         let all = named.map(|(dn, key)| (*dn, key)).chain(by_entries);
         let mut seen = HashSet::new();
         all.filter_map(|(dn, key)| seen.insert(key).then_some(dn))
@@ -250,6 +260,7 @@ impl Entry {
                 .map_or("", |at| &self.key[at..])
                 .to_owned()
         };
+
         let gid = self
             .values("gidnumber")
             .first()
@@ -265,7 +276,8 @@ impl Entry {
         gid.into_iter().chain(rid).collect()
     }
 
-    /// As an entry in JSON would have them. Of several values the first counts, except where it names the user.
+    /// The attributes as an entry in JSON would have them. Of several values the first counts, except where it names
+    /// the user.
     fn members(&self) -> Map<String, Value> {
         let mut members = Map::new();
         for (name, values) in &self.attributes {
@@ -282,6 +294,7 @@ impl Entry {
             };
             members.insert(name.clone(), value);
         }
+
         if let Some(common_name) = members.remove("cn") {
             members.entry("displayname").or_insert(common_name);
         }
@@ -289,7 +302,7 @@ impl Entry {
     }
 }
 
-/// Refuses a file that shows any sign of being a part of the directory.
+/// Parses the entries, and refuses a file that shows any sign of being only a part of the directory.
 fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
     let (mut entries, mut open) = (Vec::new(), None::<Entry>);
     // `ldapsearch` announces a search in a comment and reports its end, unless it is told to write no comments.
@@ -304,6 +317,7 @@ fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
             has_more_pages = !cookie.trim().is_empty();
             continue;
         }
+
         if let Some(comment) = content.strip_prefix('#') {
             match comment.trim() {
                 "extended LDIF" | "LDAPv3" => is_searching = true,
@@ -312,10 +326,12 @@ fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
             }
             continue;
         }
+
         if content.trim().is_empty() {
             entries.extend(open.take());
             continue;
         }
+
         let (name, value) = attribute(&content).map_err(|mistake| at_line(&mistake))?;
         match (&*name, &mut open) {
             ("dn", None) => {
@@ -346,6 +362,7 @@ fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
         }
     }
     entries.extend(open);
+
     if has_more_pages {
         return Err(format!(
             "the search has more pages, so the list is cut off; {SEARCH_AGAIN}"
@@ -356,6 +373,7 @@ fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
             "this LDIF is cut off: it lacks the search's result, or its last line break; export it again".to_owned(),
         );
     }
+
     Ok(entries)
 }
 
@@ -374,7 +392,7 @@ fn unfolded(text: &str) -> impl Iterator<Item = (usize, String)> {
     })
 }
 
-/// Its name in lower case, and its value.
+/// Returns the attribute's name in lower case, and its value.
 fn attribute(line: &str) -> Result<(String, String), String> {
     let is_a_name = |name: &str| {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.;=*".contains(c);
@@ -389,6 +407,7 @@ fn attribute(line: &str) -> Result<(String, String), String> {
             false => "expected `attribute: value`, as in LDIF".to_owned(),
         });
     };
+
     let name = name.to_ascii_lowercase();
     // Active Directory gives at most 1,500 values at a time.
     let name = match name.split_once(";range=") {
@@ -403,6 +422,7 @@ fn attribute(line: &str) -> Result<(String, String), String> {
         }
         Some((name, _)) => name.to_owned(),
     };
+
     let value = match rest.strip_prefix(':') {
         Some(encoded) => {
             let bytes = STANDARD.decode(encoded.trim());
@@ -423,7 +443,8 @@ fn attribute(line: &str) -> Result<(String, String), String> {
     Ok((name, value))
 }
 
-/// As PowerShell prints it, so that a site can change between the two exports. The first three parts are little-endian.
+/// Formats a GUID as PowerShell prints it, so that an operator can switch between the two exports. The first three
+/// parts are little-endian.
 fn guid(mut bytes: [u8; 16]) -> String {
     for part in [0..4, 4..6, 6..8] {
         bytes[part].reverse();

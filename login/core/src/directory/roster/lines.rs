@@ -15,6 +15,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
     if heading.as_slice().contains("{\"") {
         return Err("this looks like JSON after other text; remove that text".to_owned());
     }
+
     let rows = rows.filter(|row| {
         row.as_ref()
             .map_or(true, |(_, cells)| !is_furniture(cells, &heading))
@@ -23,6 +24,7 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
     if rows.len() > MOST_ROWS {
         return Err(too_many_people());
     }
+
     let cut_off = rows
         .last()
         .filter(|_| !text.ends_with(['\n', '\r']))
@@ -43,6 +45,7 @@ fn length_of_preamble(text: &str) -> usize {
                 .iter()
                 .any(|start| line.starts_with(start))
     };
+
     text.split_inclusive(['\n', '\r'])
         .take_while(is_preamble)
         .map(str::len)
@@ -75,6 +78,7 @@ fn rows_of(text: &str, heading_at: usize) -> (impl Iterator<Item = Result<Row, S
             Ok(record) => record,
             Err(error) => return Some(Err(error.to_string())),
         };
+
         // The reader's position is the end of the line before.
         let after = record
             .position()
@@ -87,6 +91,7 @@ fn rows_of(text: &str, heading_at: usize) -> (impl Iterator<Item = Result<Row, S
                 .count();
         line += breaks_in(&text.as_bytes()[counted..start]);
         counted = start;
+
         let cells = StringRecord::from_iter(record.iter().map(cells::trimmed).map(cells::decoded));
         match cells.as_slice() {
             END if record.as_slice() == END => None,
@@ -97,6 +102,7 @@ fn rows_of(text: &str, heading_at: usize) -> (impl Iterator<Item = Result<Row, S
             _ => Some(Ok((line, cells))),
         }
     });
+
     (rows, delimiter)
 }
 
@@ -115,6 +121,7 @@ fn is_furniture(cells: &StringRecord, heading: &StringRecord) -> bool {
         text.split_once(" row")
             .is_some_and(|(count, _)| count.parse::<u32>().is_ok())
     };
+
     cells == heading
         || all.starts_with("#TYPE ")
         || all == heading::FENCE
@@ -137,6 +144,7 @@ pub(super) fn check_shape(
             .skip(1)
             .any(|line| is_a_line(line) && !groups::is_distinguished(line))
     };
+
     let first = cells.get(0).unwrap_or_default();
     let mistake = match cells.len() {
         _ if cells.iter().any(has_swallowed) => {

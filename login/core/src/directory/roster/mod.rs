@@ -1,8 +1,8 @@
 //! A list of users, as a spreadsheet saves it or a directory exports it.
 //!
-//! `lines`, `json`, `scim` and `ldif` find the cells, `heading` and `columns` what they are called, and `cells`, `groups`
-//! and `expiry` what they say. Whatever could be read in two ways is a mistake. No entry is just left out, since that would disable
-//! its user: either the list is refused, or the import is told whom to spare.
+//! `csv_rows`, `json`, `scim` and `ldif` find the cells, `csv_heading` and `columns` what they are called, and `cells`,
+//! `groups` and `expiry` what they say. Whatever could be read in two ways is a mistake. No entry is just left out,
+//! since that would disable its user: either the list is refused, or the import is told whom to spare.
 
 mod cells;
 mod columns;
@@ -97,6 +97,7 @@ impl Memberships {
             self.count += 1;
             self.bytes += group.len();
         }
+
         match self.count <= MOST_MEMBERSHIPS && self.bytes <= LONGEST_MEMBERSHIPS {
             true => Ok(()),
             false => Err(format!(
@@ -117,6 +118,7 @@ pub fn read(bytes: &[u8], options: Options<'_>) -> Result<Roster, Vec<String>> {
         false if ldif::is_ldif(&text) => ldif::table(&text),
         false => lines::table(&text),
     };
+
     let mut roster = roster_of(&table.map_err(|mistake| vec![mistake])?, options)?;
     roster.notes.extend(guessed);
     Ok(roster)
@@ -130,6 +132,7 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
     let Some(error) = str::from_utf8(bytes).err().filter(|_| !is_utf_16) else {
         return Ok(None);
     };
+
     let line = 1 + lines::breaks_in(&bytes[..error.valid_up_to()]);
     let has_utf_8 = |line: &[u8]| !line.is_ascii() && str::from_utf8(line).is_ok();
     if bytes.split(|byte| b"\r\n".contains(byte)).any(has_utf_8) {
@@ -137,6 +140,7 @@ fn guessed_encoding(bytes: &[u8], text: &str) -> Result<Option<String>, String> 
             "line {line}: it is not UTF-8, but other lines are; save the whole file as UTF-8"
         ));
     }
+
     let sample = text
         .split(|c: char| c.is_ascii() && !c.is_alphanumeric())
         .find(|word| !word.is_ascii());
@@ -159,6 +163,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
         Source::Ldif => "line",
         Source::Json | Source::Scim => "entry",
     };
+
     let mut seen = HashMap::<_, (usize, usize, &StringRecord)>::new();
     let (mut mistakes, mut disabled, mut is_refused) = (Vec::new(), 0, false);
     let (mut shut_out, mut memberships) = (Vec::new(), Memberships::default());
@@ -170,6 +175,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
                 shut_out.extend(columns.meant_by(cells));
                 return Ok(());
             };
+
             let keys = [
                 Some(("name", folded(&person.name))),
                 person.stable_id.clone().map(|id| ("id", id)),
@@ -190,11 +196,13 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
                     ),
                 });
             }
+
             let place = (*line, roster.people.len(), cells);
             seen.extend(keys.into_iter().flatten().map(|key| (key, place)));
             roster.people.push(person);
             Ok(())
         };
+
         let (shape, may_be_cut_off) = match *source {
             Source::Lines { delimiter, cut_off } => {
                 let is_last = cut_off == Some(*line);
@@ -205,6 +213,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
         };
         let shape = shape.and_then(|()| columns.check_no_heading(cells));
         is_refused |= shape.is_err();
+
         if let Err(mistake) = shape.and_then(|()| take()) {
             let meant = columns.meant_by(cells);
             let doubt = match (may_be_cut_off, meant.is_empty()) {
@@ -217,6 +226,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
             roster.spared.extend(meant);
             mistakes.push(format!("{unit} {line}: {mistake}{doubt}"));
         }
+
         let groups = roster.people[known..]
             .iter()
             .flat_map(|one| one.groups.iter().flatten());
@@ -227,6 +237,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
             break;
         }
     }
+
     if !is_refused && mistakes.len() > (roster.people.len() + disabled).max(1) {
         is_refused = true;
         mistakes.push("most entries have a mistake, so the whole list may be misread".to_owned());
@@ -237,12 +248,14 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
         mistakes.truncate(MOST_MISTAKES - 1);
         return Err(mistakes.into_iter().chain(last).collect());
     }
+
     keep_out(&shut_out, &mut roster, *source);
     if disabled > 0 {
         roster.notes.push(format!(
             "machines, and people whom the list marks as expired or disabled, count as not listed: {disabled}"
         ));
     }
+
     match roster.people.len() {
         0 if !mistakes.is_empty() => Err(mistakes),
         0 if disabled > 0 => Err(vec![
@@ -257,7 +270,7 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
     }
 }
 
-/// Sees to it that no other entry keeps somebody in whom the list marks as disabled.
+/// Makes sure that no other entry keeps a person enabled whom the list marks as disabled.
 fn keep_out(shut_out: &[Person], roster: &mut Roster, source: Source) {
     let addresses = shut_out.iter().filter_map(|one| one.email.as_deref());
     let addresses = HashSet::<_>::from_iter(addresses.map(mailbox));
@@ -266,6 +279,7 @@ fn keep_out(shut_out: &[Person], roster: &mut Roster, source: Source) {
             .email
             .take_if(|address| addresses.contains(&mailbox(address)));
     }
+
     // A directory may show a person a second time, in a tree for older clients that lacks the lock and the id.
     if matches!(source, Source::Ldif) {
         let names = HashSet::<_>::from_iter(shut_out.iter().map(|one| folded(&one.name)));

@@ -21,6 +21,7 @@ pub(super) fn user(entry: Map<String, Value>) -> Result<Option<Map<String, Value
     if !is_a_user(&user) {
         return Ok(None);
     }
+
     if let Some(Value::Array(emails)) = user.get("emails") {
         // Entra writes "True".
         let is_true =
@@ -30,6 +31,7 @@ pub(super) fn user(entry: Map<String, Value>) -> Result<Option<Map<String, Value
                 .as_str()
                 .is_some_and(|kind| kind.eq_ignore_ascii_case("work"))
         };
+
         let primary = emails.iter().find(|one| is_true(&one["primary"]));
         let best = primary
             .or(emails.iter().find(is_of_work))
@@ -38,6 +40,7 @@ pub(super) fn user(entry: Map<String, Value>) -> Result<Option<Map<String, Value
         user.remove("emails");
         user.insert("email".to_owned(), address);
     }
+
     if let Some(Value::Array(groups)) = user.get_mut("groups") {
         for group in groups {
             let mut names = ["display", "value"].iter().filter_map(|key| group.get(key));
@@ -46,6 +49,7 @@ pub(super) fn user(entry: Map<String, Value>) -> Result<Option<Map<String, Value
             }
         }
     }
+
     let formatted = user.get("name").and_then(|name| name.get("formatted"));
     if let Some(formatted) = formatted.cloned() {
         user.entry("displayName").or_insert(formatted);
@@ -60,6 +64,7 @@ fn is_a_user(resource: &Map<String, Value>) -> bool {
             .next()
             .is_some_and(|last| last.eq_ignore_ascii_case("user"))
     };
+
     let mut kinds = kind_of(resource)
         .into_iter()
         .chain(schemas_of(resource))
@@ -98,6 +103,7 @@ fn respelt(attributes: Map<String, Value>) -> Result<Map<String, Value>, String>
         for part in inner.iter_mut().filter_map(Value::as_object_mut) {
             *part = respelt(std::mem::take(part))?;
         }
+
         if all
             .insert(known.unwrap_or(&name).to_owned(), value)
             .is_some()
