@@ -95,12 +95,18 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
     // One pass over the log rebuilds all the trackers.
     let key = verifier_of_all(state.chain(), &node);
     let options = log_options(config);
-    let (mut drills, mut keys) = (DrillBook::new(config.drill_days), KeyBook::default());
-    let (ledger, plans, now) = (Ledger::default(), PlanBook::default(), unix_seconds());
+    let mut drills = DrillBook::new(config.drill_days);
+    let mut keys = KeyBook::default();
+    let ledger = Ledger::default();
+    let plans = PlanBook::default();
+    let now = unix_seconds();
     let directory = config.state_dir.join(AUDIT_DIR);
-    let (mut is_restored, mut patience) = (false, Patience::default());
-    let (mut last_backup, backups) = (None, BackupBook::default());
-    let (mut orders, mut names) = (OrderBook::default(), KeyNames::load(&config.state_dir)?);
+    let mut is_restored = false;
+    let mut patience = Patience::default();
+    let mut last_backup = None;
+    let backups = BackupBook::default();
+    let mut orders = OrderBook::default();
+    let mut names = KeyNames::load(&config.state_dir)?;
 
     let (log, recovered) = Log::open_with(&directory, &key, options, |entry, weight| {
         patience.ask(entry);
@@ -227,7 +233,8 @@ fn read_what_was_lost(
     names: &mut KeyNames,
 ) -> Result<(RevocationBook, Option<PendingRestore>), StartError> {
     let mut restore = None;
-    let (mut book, mut patience) = (RevocationBook::default(), Patience::default());
+    let mut book = RevocationBook::default();
+    let mut patience = Patience::default();
     log.read_back(|entry, weight| {
         patience.ask(entry);
         book.read(entry, weight);

@@ -172,7 +172,8 @@ impl World {
         let chain = self.state.chain().clone();
         let node = ThisNode::of(&chain);
         let token = || Token::impatient(&self._directory.path().join("hsm.sock"), &node);
-        let (vault, ledger) = (Arc::new(Vault::default()), Arc::new(Ledger::default()));
+        let vault = Arc::new(Vault::default());
+        let ledger = Arc::new(Ledger::default());
         vault.unseal(keyring(&self.state, &self.key, self.registry, self.masters));
         let snapshot = Snapshot {
             authority_id: self.names.authority_id_hex.clone(),

@@ -159,7 +159,8 @@ impl Leftovers {
             None => "the token".to_owned(),
         };
 
-        let (mut aftermath, mut leaves_files) = (Vec::new(), false);
+        let mut aftermath = Vec::new();
+        let mut leaves_files = false;
         for made in self.made.iter().rev() {
             let line = match made.remove(hsm) {
                 Ok(()) => format!("removed: {}", made.what(&token)),

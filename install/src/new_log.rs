@@ -113,7 +113,8 @@ pub(crate) fn accept_for_login(args: &LoginLogArgs) -> Result {
             accepted.push(review.clone());
         }
 
-        let (dta, detail) = (review.dta, detail.unwrap_or_default());
+        let dta = review.dta;
+        let detail = detail.unwrap_or_default();
         verifier::ask::<Status>(&config, &Order::AcceptLog { dta, log, detail })?;
     }
 
@@ -165,7 +166,8 @@ impl Decision {
             None => client.names().collect(),
         };
 
-        let (mut reviews, mut failures) = (Vec::new(), Vec::new());
+        let mut reviews = Vec::new();
+        let mut failures = Vec::new();
         for name in names {
             match wait(client.review_log(name))? {
                 Ok(review) => reviews.push(review),

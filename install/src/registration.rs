@@ -122,7 +122,8 @@ impl Answer {
     /// The `[[dta]]` table with a name that is not `taken`. Operators choose their D-TAs' names without asking each
     /// other.
     pub(crate) fn table_among(&self, taken: &[String]) -> Result<toml::Table> {
-        let (mut table, own) = (self.table()?, self.dta()?.name);
+        let mut table = self.table()?;
+        let own = self.dta()?.name;
         let numbered = (taken.len() + 1..).map(|number| format!("{own}-{number}"));
         let free = [own.clone()]
             .into_iter()

@@ -21,7 +21,8 @@ pub(crate) type Scripted = (PathBuf, PathBuf);
 /// Pairs each key with its passphrase file. `remedy` tells the operator in which order to pass them.
 pub(crate) fn pair_up(keys: Vec<PathBuf>, files: &[PathBuf], order: &str) -> Result<Vec<Scripted>> {
     if keys.len() != files.len() {
-        let (keys, files) = (keys.len(), files.len());
+        let keys = keys.len();
+        let files = files.len();
         let what = format!(
             "{} and {files} --passphrase-file do not pair up",
             counted(keys, "key")
@@ -113,7 +114,8 @@ impl Unlock<'_> {
     }
 
     fn sealed(&self, status: &StatusReport) -> Error {
-        let (have, m) = (status.accepted.len(), status.set.m);
+        let have = status.accepted.len();
+        let m = status.set.m;
         let first = self.new_log.map(|authority| {
             format!("`dta holder forget-log --holder-key FILE --authority {authority}` and ")
         });

@@ -31,7 +31,8 @@ impl AccessLog {
     }
 
     pub(crate) fn answered(&self, call: Option<Call>, status: StatusCode) {
-        let (call, status) = (call.map(Call::operation), status.as_u16());
+        let call = call.map(Call::operation);
+        let status = status.as_u16();
         let budget = if status < 400 {
             &self.answers
         } else {

@@ -50,7 +50,8 @@ mod tests {
 
     /// In whole hours, so the test's running time does not matter.
     fn difference(ahead_of_each: &[i64]) -> Option<i64> {
-        let (clocks, now) = (Clocks::default(), 1_795_200_000_u64);
+        let clocks = Clocks::default();
+        let now = 1_795_200_000_u64;
         for (customer, hours) in ahead_of_each.iter().enumerate() {
             clocks.note(
                 customer.to_string(),

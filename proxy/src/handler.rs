@@ -138,7 +138,8 @@ impl Host for Proxy {
         let call = Call::find(request.method(), request.uri().path()).ok();
         let is_head = request.method() == Method::HEAD;
         let (head, body) = request.into_parts();
-        let (mut unread, mut place) = (Some(body), None);
+        let mut unread = Some(body);
+        let mut place = None;
         let mut reply = self
             .route((head, &mut unread), call, visitor, &mut place)
             .instrument(span.clone())
@@ -189,7 +190,8 @@ impl Proxy {
             .ok();
 
         let view = Arc::clone(&self.views.borrow());
-        let (path, fields) = (head.uri.path(), &head.headers);
+        let path = head.uri.path();
+        let fields = &head.headers;
         let origin = match &*view {
             View::Unlocked(_, registry) => cors::origin(path, fields, registry.origins()),
             View::Sealed(_) | View::Unreachable => None,
@@ -317,9 +319,8 @@ impl Proxy {
             _ => Content::Present,
         };
         let parts = request_parts(head);
-        let (expected, key) = (self.expected(registry), |id: &str| {
-            registry.key(id).cloned()
-        });
+        let expected = self.expected(registry);
+        let key = |id: &str| registry.key(id).cloned();
         let verified = verify_head(&parts, content, &expected, key);
 
         // A request that is refused only for its time still shows the customer's clock.

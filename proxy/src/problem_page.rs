@@ -358,7 +358,8 @@ fn markdown() -> String {
 
     for kind in ProblemType::ALL {
         let name = kind.name();
-        let (status, title) = (kind.status(), kind.title());
+        let status = kind.status();
+        let title = kind.title();
         let _ = writeln!(guide, "| [`{name}`](#{name}) | {status} | {title} |");
     }
 

@@ -61,7 +61,8 @@ impl Settings {
 
     /// Takes over from the old settings. A limit that is unchanged keeps its current count.
     pub(crate) fn after(mut self, old: &Self) -> Self {
-        let (new, before) = (&self.config, &old.config);
+        let new = &self.config;
+        let before = &old.config;
         if (new.max_connections, new.max_connections_per_address)
             == (before.max_connections, before.max_connections_per_address)
         {

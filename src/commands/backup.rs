@@ -27,7 +27,8 @@ fn describe(backup: &Backup, path: &Path) -> Result {
     }
 
     let manifest = backup.chain().current();
-    let (id, set) = (backup.chain().authority_id(), &manifest.unlock);
+    let id = backup.chain().authority_id();
+    let set = &manifest.unlock;
     let head = format!("{}: backup of {}", path.display(), manifest.authority);
     print_wrapped("", &head);
     words::print_hash("authority id", id.as_bytes());
@@ -67,7 +68,8 @@ fn describe(backup: &Backup, path: &Path) -> Result {
 
 fn as_json(backup: &Backup, registry: &Registry, path: &Path) -> Value {
     let manifest = backup.chain().current();
-    let (id, set) = (backup.chain().authority_id(), &manifest.unlock);
+    let id = backup.chain().authority_id();
+    let set = &manifest.unlock;
 
     let key = |key: &state::MasterKey| {
         json!({

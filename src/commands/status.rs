@@ -119,7 +119,8 @@ fn describe(report: &StatusReport) -> String {
     lines.push(("audit", describe_audit(report)));
 
     if let Some(OpenDrill { session, accepted }) = &report.drilling {
-        let (have, left) = (accepted.len(), session.left);
+        let have = accepted.len();
+        let left = session.left;
         let text = format!("open, {have} of {} shares, {left} s left", set.m);
         lines.push(("drill", text));
     }

@@ -444,7 +444,8 @@ fn set(
 
 /// Shows what came to the user through the help desk, and asks at a terminal. Returns the version that it has shown.
 fn agree_to_promotion(owner: &Owner, group: &str, yes: bool) -> Result<Option<String>> {
-    let (name, doubts) = (&owner.user.name, owner.through_help_desk());
+    let name = &owner.user.name;
+    let doubts = owner.through_help_desk();
     if !doubts.is_empty() {
         eprintln!(
             "warning: a member of the help desk may be able to sign in as {name}, and would gain the group {group}:"
@@ -510,7 +511,8 @@ fn import(common: &Common, args: &ImportArgs) -> Result {
 }
 
 fn read_list(args: &ImportArgs) -> Result<Roster> {
-    let (file, now) = (&args.file, login_server::verifier::now());
+    let file = &args.file;
+    let now = login_server::verifier::now();
     let bytes = files::read(file, LONGEST_LIST)?;
     files::decode(file, &bytes)?;
 

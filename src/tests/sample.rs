@@ -57,10 +57,8 @@ fn a_mistyped_key_or_name_further_down_is_refused_and_the_nearest_is_offered() {
 
 #[test]
 fn a_wrong_value_is_refused_with_its_line_and_is_not_called_a_key() {
-    let (path, sample) = (
-        Path::new("a.toml"),
-        include_str!("../../docs/samples/tunnel.toml"),
-    );
+    let path = Path::new("a.toml");
+    let sample = include_str!("../../docs/samples/tunnel.toml");
     let policy = parse::<state::Policy>("\noperations = ['time-permits']", path).err();
     let [unknown, a_keys_name] = ["server", "allow"].map(|value| {
         let text = sample.replace("tls = \"to\"", &format!("tls = '{value}'"));

@@ -105,10 +105,8 @@ fn busy_rates(dta: &Dta, busy: &Customer, other: &Customer, rounds: usize) {
     for _ in 0..rounds {
         for (_, rate, answered) in &mut rows {
             *answered += Kind::Customer.during(dta, busy, || {
-                let (began, mut connection) = (
-                    Instant::now(),
-                    Connection::open(&dta.ca_pem, dta.port).unwrap(),
-                );
+                let began = Instant::now();
+                let mut connection = Connection::open(&dta.ca_pem, dta.port).unwrap();
                 let count = *rate * LASTS.as_secs() as u32;
                 for number in 0..count {
                     std::thread::sleep((LASTS * number / count).saturating_sub(began.elapsed()));
@@ -174,7 +172,8 @@ impl Kind {
                 }
             });
             for number in 0..connections {
-                let (over, answered) = (Arc::clone(&over), &answered);
+                let over = Arc::clone(&over);
+                let answered = &answered;
                 scope.spawn(move || {
                     let _ = rustix::process::nice(19);
                     let source = [127, 0, 1, 1 + (number % 2) as u8];
@@ -285,7 +284,8 @@ impl Times {
 
     fn print(&mut self, name: &str) {
         let millis = |time: Duration| time.as_secs_f64() * 1e3;
-        let (median, tail) = (millis(self.percentile(50)), millis(self.percentile(99)));
+        let median = millis(self.percentile(50));
+        let tail = millis(self.percentile(99));
         println!("  {name:<38} {median:>8.2} ms median {tail:>8.2} ms p99");
     }
 }

@@ -18,9 +18,11 @@ const TURN: Duration = Duration::from_secs(3);
 
 /// The median time of a client share, in milliseconds, and the number of calls.
 async fn measure(client: &Client) -> (f64, usize) {
-    let (begun, mut times) = (Instant::now(), Vec::new());
+    let begun = Instant::now();
+    let mut times = Vec::new();
     while begun.elapsed() < TURN {
-        let (identity, asked) = (new_identity().parse().unwrap(), Instant::now());
+        let identity = new_identity().parse().unwrap();
+        let asked = Instant::now();
         client
             .client_share(&identity, None, Source::All)
             .await
@@ -51,7 +53,8 @@ fn main() {
         &["--threshold", "2", "--add", &section, "--new"],
     );
     let client = |file| Client::new(Config::load(&customer.path(file)).unwrap()).unwrap();
-    let (pair, group) = (client("customer.toml.old"), client("customer.toml"));
+    let pair = client("customer.toml.old");
+    let group = client("customer.toml");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(measure(&group));
     let frozen = dtas[2].proxy.as_ref().unwrap();

@@ -235,7 +235,8 @@ mod tests {
 
     #[test]
     fn a_key_that_is_left_behind_is_owed_until_the_log_says_that_it_is_gone() {
-        let (before, after) = (manifest(&["a one", "b one"]), manifest(&["a two", "b two"]));
+        let before = manifest(&["a one", "b one"]);
+        let after = manifest(&["a two", "b two"]);
         let mut book = KeyBook::default();
         assert!(owed(&book, &[&before]).is_empty(), "it is in force");
         assert_eq!(owed(&book, &[&before, &after]), ["a one", "b one"]);
@@ -247,7 +248,8 @@ mod tests {
 
     #[test]
     fn the_key_of_an_hsm_that_was_removed_is_owed_and_not_the_one_it_gets_when_it_comes_again() {
-        let (both, one) = (manifest(&["a one", "b one"]), manifest(&["a one"]));
+        let both = manifest(&["a one", "b one"]);
+        let one = manifest(&["a one"]);
         let mut book = KeyBook::default();
         assert_eq!(owed(&book, &[&both, &one]), ["b one"]);
         assert!(
@@ -282,7 +284,9 @@ mod tests {
             both.node_keys.push(node);
             both
         };
-        let (first, again, one) = (with_node(1), with_node(2), manifest(&["a one"]));
+        let first = with_node(1);
+        let again = with_node(2);
+        let one = manifest(&["a one"]);
         let owed = KeyBook::default().left_after(&[&first, &one, &again, &one]);
         assert_eq!(owed.len(), 1);
         assert_eq!(owed[0].node.public_key(), [2; 32]);
@@ -290,7 +294,8 @@ mod tests {
 
     #[test]
     fn a_removed_hsm_that_was_declared_gone_owes_nothing_and_nothing_counts_as_destroyed() {
-        let (both, one) = (manifest(&["a one", "b one"]), manifest(&["a one"]));
+        let both = manifest(&["a one", "b one"]);
+        let one = manifest(&["a one"]);
         let mut book = KeyBook::default();
         book.note(&Event::HsmDeclaredGone {
             hsm: "b".to_owned(),
@@ -316,7 +321,8 @@ mod tests {
 
     #[test]
     fn a_manifest_whose_key_the_log_calls_destroyed_is_an_older_one() {
-        let (before, after) = (manifest(&["a one", "b one"]), manifest(&["a two", "b two"]));
+        let before = manifest(&["a one", "b one"]);
+        let after = manifest(&["a two", "b two"]);
         let mut book = KeyBook::default();
         book.note(&destroyed("a", "one"));
         for unlogged in [false, true] {
@@ -328,7 +334,8 @@ mod tests {
 
     #[test]
     fn what_closed_shards_say_of_destroyed_keys_is_known_with_its_reason() {
-        let (before, after) = (manifest(&["a one", "b one"]), manifest(&["a two", "b two"]));
+        let before = manifest(&["a one", "b one"]);
+        let after = manifest(&["a two", "b two"]);
         let mut book = KeyBook::default();
         book.note(&destroyed("c", "gone"));
         book.note(&Event::ShardOpened {
@@ -373,14 +380,16 @@ mod tests {
 
     #[test]
     fn a_token_that_was_relabelled_keeps_the_key_that_is_in_force() {
-        let (before, mut after) = (manifest(&["a one"]), manifest(&["a one"]));
+        let before = manifest(&["a one"]);
+        let mut after = manifest(&["a one"]);
         after.hsm_keys[0].token_label = "another".parse().unwrap();
         assert!(owed(&KeyBook::default(), &[&before, &after]).is_empty());
     }
 
     #[test]
     fn nothing_is_owed_on_an_hsm_that_a_recovery_gave_up() {
-        let (lost, mut found) = (manifest(&["a one"]), manifest(&["b two"]));
+        let lost = manifest(&["a one"]);
+        let mut found = manifest(&["b two"]);
         found.authorised_by = Some(SetKind::Domain);
         let after = manifest(&["b three"]);
         assert!(owed(&KeyBook::default(), &[&lost, &found]).is_empty());

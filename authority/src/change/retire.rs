@@ -105,7 +105,8 @@ impl Controller {
 
     /// Records for the status why an HSM still has obsolete keys. A new reason also goes to the process log.
     fn note_reached(&self, member: &Member, done: &Result<(), Problem>) {
-        let (hsm, status) = (&member.key.hsm, &self.shared.status);
+        let hsm = &member.key.hsm;
+        let status = &self.shared.status;
         let reason = done.as_ref().err().map(Problem::detail);
         if status.note_reason(hsm.as_str(), reason) {
             match reason {

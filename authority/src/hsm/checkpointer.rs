@@ -190,7 +190,8 @@ impl Checkpointer {
     }
 
     fn cover_by(&self, token: &Token, patience: Duration) -> Result<(), CheckpointError> {
-        let (size, deadline) = (self.log.tree_head().size, Instant::now() + patience);
+        let size = self.log.tree_head().size;
+        let deadline = Instant::now() + patience;
         self.log
             .cover(size, deadline, |head| self.sign(token, head))
     }
@@ -268,7 +269,8 @@ mod tests {
 
     #[test]
     fn the_token_is_written_once_the_start_is_signed_and_then_daily() {
-        let (mut schedule, now) = (Schedule::starting_at(5), Instant::now());
+        let mut schedule = Schedule::starting_at(5);
+        let now = Instant::now();
         assert!(!schedule.is_due(4, now + DAY) && schedule.is_due(5, now));
         schedule.note_written(5, now);
         assert!(!schedule.is_due(9, now + DAY - SECOND) && schedule.is_due(9, now + DAY));
@@ -276,7 +278,8 @@ mod tests {
 
     #[test]
     fn restrictions_are_kept_at_most_once_a_minute_and_a_lock_at_once() {
-        let (mut schedule, now) = (Schedule::starting_at(5), Instant::now());
+        let mut schedule = Schedule::starting_at(5);
+        let now = Instant::now();
         schedule.note_written(5, now);
         schedule.soon = Some(6);
         assert!(!schedule.is_due(5, now) && schedule.is_due(6, now));
@@ -294,7 +297,8 @@ mod tests {
 
     #[test]
     fn a_write_that_failed_is_tried_again_after_a_minute() {
-        let (mut schedule, now) = (Schedule::starting_at(5), Instant::now());
+        let mut schedule = Schedule::starting_at(5);
+        let now = Instant::now();
         schedule.failed = Some(now);
         assert!(!schedule.is_due(5, now + SECOND) && schedule.is_due(5, now + MINUTE));
     }

@@ -66,7 +66,8 @@ impl OtherHsms {
     /// # Errors
     /// [`OtherHsmError`] names the HSM by token label and serial number, and reports what answered instead.
     pub(crate) fn find(&self, member: &Member) -> Result<Identified, OtherHsmError> {
-        let (mut answers, mut stranger) = (Vec::new(), None);
+        let mut answers = Vec::new();
+        let mut stranger = None;
         for socket in &self.sockets {
             // Try a short timeout first, so that a dead process does not hold up the caller.
             let found = match HsmClient::new(socket, PATIENCE).token_info() {
@@ -187,7 +188,8 @@ impl MayBeThere {
 
 impl Member {
     fn away(&self, answers: Vec<String>) -> OtherHsmError {
-        let (label, hsm) = (self.key.token_label.to_string(), self.key.hsm.to_string());
+        let label = self.key.token_label.to_string();
+        let hsm = self.key.hsm.to_string();
         match answers.is_empty() {
             true => OtherHsmError::NoSocket { label, hsm },
             false => OtherHsmError::Away {

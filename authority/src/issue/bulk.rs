@@ -177,7 +177,8 @@ impl Work {
             self.issuer.end(turn);
             computed?
         } else {
-            let (issuer, order) = (Arc::clone(&self.issuer), Arc::clone(&self.order));
+            let issuer = Arc::clone(&self.issuer);
+            let order = Arc::clone(&self.order);
             // This work cannot be cancelled, so it keeps its turn and its reservation until it is done.
             let work = tokio::task::spawn_blocking(move || {
                 let computed = issuer.compute(&order, number, form);

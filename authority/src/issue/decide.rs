@@ -269,7 +269,8 @@ impl<'a> Case<'a> {
 
     /// `None` if the nonce is fresh, otherwise the decision that ends the request.
     fn burn_nonce(&self) -> Result<Option<Decision>, Problem> {
-        let (nonce, expires) = (self.credential.nonce(), self.credential.expires());
+        let nonce = self.credential.nonce();
+        let expires = self.credential.expires();
         let tag = self.credential.ticket_tag(self.keyring);
         let once = Once {
             keyid: self.credential.keyid(),
@@ -513,7 +514,8 @@ impl<'a> Case<'a> {
         }
 
         let limited = problem.kind() == ProblemType::RateLimited;
-        let (rates, customer) = (&self.memory.rates, &self.caller.customer.id);
+        let rates = &self.memory.rates;
+        let customer = &self.caller.customer.id;
         if limited || !rates.logs_refusal(customer, self.arrived.moment) {
             return Decision::Limited(problem);
         }

@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn an_identity_is_held_back_for_as_long_as_somebody_holds_it() {
-        let (acme, beta) = ("acme".parse().unwrap(), "beta".parse().unwrap());
+        let acme = "acme".parse().unwrap();
+        let beta = "beta".parse().unwrap();
         let mut holds = Holds::default();
         let add = |holds: &mut Holds, from| {
             holds.add(Hold {
@@ -55,7 +56,8 @@ mod tests {
                 from,
             })
         };
-        let (late, early) = (add(&mut holds, 12), add(&mut holds, 10));
+        let late = add(&mut holds, 12);
+        let early = add(&mut holds, 10);
         assert_eq!(holds.held_from(&acme, &[2; 16]), Some(10));
         assert_eq!(holds.held_from(&acme, &[4; 16]), None);
         assert_eq!(holds.held_from(&beta, &[2; 16]), None);

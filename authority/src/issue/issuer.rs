@@ -209,7 +209,8 @@ impl Issuer {
     /// Reloads forgotten nonces from the log after the clock was set back, since fresh requests now look just as old.
     /// Blocks.
     pub(crate) fn follow_clock(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let (now, horizon) = (unix_seconds(), lock(&self.memory.replay).horizon());
+        let now = unix_seconds();
+        let horizon = lock(&self.memory.replay).horizon();
         if horizon <= now + SKEW_SECONDS || self.log().state() == LogState::ClockFault {
             return Ok(());
         }

@@ -273,7 +273,8 @@ impl Book {
             return;
         }
 
-        let (most, devices) = (self.most, of_customer(&mut self.devices, customer));
+        let most = self.most;
+        let devices = of_customer(&mut self.devices, customer);
         for tag in tags {
             let held = devices.until.len();
             match devices.until.entry(mark(&tag)) {

@@ -81,7 +81,8 @@ impl PermitOrder {
         self.check_policy(&caller.customer.policy, now)?;
         let master = caller.master(Some(self.version))?;
 
-        let (mut tags, mut revoked) = (Vec::new(), Vec::new());
+        let mut tags = Vec::new();
+        let mut revoked = Vec::new();
         for hex in self.request.identities_of(number) {
             let marks = self
                 .only

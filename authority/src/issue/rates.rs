@@ -86,7 +86,8 @@ impl Rates {
         tokens: u32,
         now: Instant,
     ) -> Result<Standing, (Problem, Option<Standing>)> {
-        let (fill, burst) = (u64::from(rate.per_minute()), u64::from(rate.burst()));
+        let fill = u64::from(rate.per_minute());
+        let burst = u64::from(rate.burst());
         let tokens = u64::from(tokens);
         if tokens > burst {
             let detail =
@@ -157,7 +158,8 @@ impl Standing {
     /// The fields `RateLimit-Policy` and `RateLimit` (draft-ietf-httpapi-ratelimit-headers-10). The quota is the burst,
     /// and the window is the time that an empty bucket takes to fill. They are unsigned, and only informative.
     pub(crate) fn fields(&self) -> [(&'static str, String); 2] {
-        let (name, rate) = (self.meter, self.rate);
+        let name = self.meter;
+        let rate = self.rate;
         let window = u64::from(rate.burst()) * 60;
         let window = window.div_ceil(u64::from(rate.per_minute()));
 
@@ -220,7 +222,8 @@ mod tests {
 
     #[test]
     fn a_burst_is_given_at_once_and_then_as_fast_as_the_rate() {
-        let (rates, start) = (Rates::default(), Instant::now());
+        let rates = Rates::default();
+        let start = Instant::now();
         let take = |tokens, millis| {
             let now = start + Duration::from_millis(millis);
             rates.take(&acme(), (SHARES, rate(60, 3)), tokens, now)
@@ -253,7 +256,8 @@ mod tests {
 
     #[test]
     fn permits_take_a_token_each_all_or_none() {
-        let (rates, now) = (Rates::default(), Instant::now());
+        let rates = Rates::default();
+        let now = Instant::now();
         let take = |tokens| rates.take(&acme(), (PERMITS, rate(600, 100)), tokens, now);
         assert_eq!(take(70).unwrap().left, 30);
         let (problem, _) = take(31).unwrap_err();
@@ -271,7 +275,8 @@ mod tests {
 
     #[test]
     fn customers_and_operations_do_not_share_a_bucket_and_a_new_rate_counts_at_once() {
-        let (rates, now) = (Rates::default(), Instant::now());
+        let rates = Rates::default();
+        let now = Instant::now();
         let beta: CustomerId = "beta".parse().unwrap();
         let one = rate(1, 1);
         assert!(rates.take(&acme(), (SHARES, one), 1, now).is_ok());
@@ -288,7 +293,8 @@ mod tests {
 
     #[test]
     fn an_earlier_moment_fills_nothing_and_takes_nothing_away() {
-        let (rates, start) = (Rates::default(), Instant::now());
+        let rates = Rates::default();
+        let start = Instant::now();
         let later = start + Duration::from_secs(60);
         let one = (SHARES, rate(60, 1));
         assert!(rates.take(&acme(), one, 1, later).is_ok());
@@ -302,7 +308,8 @@ mod tests {
 
     #[test]
     fn however_many_are_refused_ten_a_second_are_logged_one_by_one() {
-        let (rates, start) = (Rates::default(), Instant::now());
+        let rates = Rates::default();
+        let start = Instant::now();
         let logged = |at: Instant| {
             (0..2_000)
                 .filter(|_| rates.logs_refusal(&acme(), at))

@@ -34,7 +34,8 @@ impl Issuer {
         reading: Reading,
         place: Place<Party>,
     ) -> Result<Reply, Problem> {
-        let (issuer, turn) = (Arc::clone(self), place.turn().await);
+        let issuer = Arc::clone(self);
+        let turn = place.turn().await;
 
         // This work cannot be cancelled, so it keeps its turn and its reservation until it is done.
         let work = tokio::task::spawn_blocking(move || {
@@ -69,8 +70,10 @@ fn proofs(log: &Log, query: &ProofQuery) -> LogProofs {
 
 fn page(log: &Log, customer: &CustomerId, query: PageQuery) -> Result<LogPage, Problem> {
     let mut excerpt = log.excerpt();
-    let (mut entries, mut days) = (Vec::new(), BTreeMap::new());
-    let (mut time, mut length) = (None, 0);
+    let mut entries = Vec::new();
+    let mut days = BTreeMap::new();
+    let mut time = None;
+    let mut length = 0;
 
     let visit = |entry: &Entry<'_>| {
         time = Some(entry.time);

@@ -89,7 +89,8 @@ mod tests {
     fn a_change_is_waited_for_until_every_proxy_that_is_there_knows_of_it() {
         let acks = Arc::new(ProxyAcks::default());
         assert!(acks.wait(7, SHORT), "nobody is there");
-        let (first, second) = (acks.follow(), acks.follow());
+        let first = acks.follow();
+        let second = acks.follow();
         assert!(!acks.wait(1, SHORT));
         first.note(2);
         assert!(!acks.wait(1, SHORT), "one of two");

@@ -376,7 +376,8 @@ pub(crate) fn controller_is_busy() -> Problem {
 
 /// Refuses an expired request: its sender has given up and may no longer want it.
 fn in_time(request: &SignedRequest) -> Result<(), Problem> {
-    let (expires, now) = (request.expires, unix_seconds());
+    let expires = request.expires;
+    let now = unix_seconds();
     if now <= expires.saturating_add(SKEW_SECONDS) {
         return Ok(());
     }

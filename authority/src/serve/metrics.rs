@@ -123,7 +123,8 @@ impl Monitored for Metrics {
     }
 
     async fn measure(self: &Arc<Self>, scrape: &mut Scrape) {
-        let (status, log) = (self.issuer.status(), self.issuer.log().statistics());
+        let status = self.issuer.status();
+        let log = self.issuer.log().statistics();
         scrape.add(&self.issuer.issued);
         self.issuer.meters.measure(scrape);
 

@@ -125,7 +125,8 @@ impl OperatorSocket {
             claimed_login_uid: login_uid,
         };
 
-        let (controller, issuer) = (Arc::clone(&self.controller), Arc::clone(&self.issuer));
+        let controller = Arc::clone(&self.controller);
+        let issuer = Arc::clone(&self.issuer);
         let may_act = self.operators.has(uid);
         let work = tokio::task::spawn_blocking(move || match op {
             Op::Status {} => Ok(issuer.status().report().into()),

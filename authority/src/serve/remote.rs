@@ -121,7 +121,8 @@ impl RemoteProxies {
                 }
             };
 
-            let (tls, refused) = (self.tls.get(), Arc::clone(&self.refused));
+            let tls = self.tls.get();
+            let refused = Arc::clone(&self.refused);
             let Ok(shaking) = handshakes.enter(peer.ip(), 1) else {
                 if let Some(count) = refused.count() {
                     tracing::warn!(%peer, count, "refused a proxy connection: too many handshakes are in progress");
@@ -129,7 +130,8 @@ impl RemoteProxies {
                 continue;
             };
 
-            let (places, proxies) = (Arc::clone(&places), proxies.clone());
+            let places = Arc::clone(&places);
+            let proxies = proxies.clone();
             let watcher = graceful.watcher();
             tokio::spawn(async move {
                 let shaken = handshake(tls, stream).await;

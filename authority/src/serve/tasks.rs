@@ -74,7 +74,8 @@ impl Tasks {
     async fn checkpoints(&self) {
         let mut ticks = interval(CHECKPOINT_TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut failing, mut rotate_from) = (false, Instant::now());
+        let mut failing = false;
+        let mut rotate_from = Instant::now();
 
         loop {
             ticks.tick().await;

@@ -35,7 +35,8 @@ impl Consenting {
     }
 
     pub(crate) fn closed(&self, reason: String) -> Event {
-        let (split, session) = (self.split, self.signatures.id());
+        let split = self.split;
+        let session = self.signatures.id();
         Event::SplitClosed {
             split,
             session,
@@ -130,10 +131,8 @@ impl Controller {
             _ => {}
         }
 
-        let (mut report, own) = (
-            controller.report_split(customer),
-            id_of(controller.state.chain()),
-        );
+        let mut report = controller.report_split(customer);
+        let own = id_of(controller.state.chain());
         self.shared.vault.with(|keyring| {
             let before = |order: &Order| {
                 let part = part_before(keyring.registry().served_keys_of(customer), order, own)?;

@@ -42,7 +42,8 @@ impl Controller {
         let consenting = controller.consenting(customer);
         let consent = consenting.and_then(|consenting| consenting.given());
 
-        let (chain, signer) = (controller.state.chain(), &*self.shared.node);
+        let chain = controller.state.chain();
+        let signer = &*self.shared.node;
         let others = chain
             .current()
             .node_keys
@@ -52,7 +53,8 @@ impl Controller {
         let node_keys = nodes.filter_map(|node| VerifyingKey::from_raw(node.public_key()).ok());
 
         self.shared.vault.with(|keyring| {
-            let (registry, id) = (keyring.registry(), customer.clone());
+            let registry = keyring.registry();
+            let id = customer.clone();
             let known = registry.customer(customer);
             let known = known.ok_or_else(|| problem(ChangeError::UnknownCustomer { id }))?;
             let is_allowed = |suite: &Suite| {

@@ -103,7 +103,8 @@ impl Controller {
         call: &SplitCall,
         request: &Request,
     ) -> Result<Says, Problem> {
-        let (customer, order) = (&call.customer, &request.order);
+        let customer = &call.customer;
+        let order = &request.order;
         loop {
             match self.as_member(controller, customer, |pending, this| {
                 pending.answer(this, request)
@@ -179,7 +180,8 @@ impl Controller {
         order: &Order,
         part: (Part, MasterSecret),
     ) -> Result<(), Problem> {
-        let (key, suite) = (&controller.phase.unlocked()?.key, mpin_suite(order.suite));
+        let key = &controller.phase.unlocked()?.key;
+        let suite = mpin_suite(order.suite);
         let change = controller
             .state
             .add_part(key, &call.customer, suite, part, Some(order), now()?)
@@ -204,7 +206,8 @@ impl Controller {
         let stored = |version: &KeyVersion| version.to_string().parse().map_err(malformed);
         let stored_wipe = wipe.iter().map(stored).collect::<Result<Vec<_>, _>>()?;
 
-        let (key, split) = (&controller.phase.unlocked()?.key, order.hash());
+        let key = &controller.phase.unlocked()?.key;
+        let split = order.hash();
         let change = controller.state.finish_split(
             key,
             &call.customer,

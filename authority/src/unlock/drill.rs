@@ -151,7 +151,8 @@ impl Controller {
 
         // The backup must be of this D-TA, and of its current manifest.
         let chain = controller.state.chain();
-        let (theirs, ours) = (&backup.chain().current().unlock, &chain.current().unlock);
+        let theirs = &backup.chain().current().unlock;
+        let ours = &chain.current().unlock;
         if backup.chain().authority_id() != chain.authority_id() {
             return conflict("the backup belongs to another authority");
         }
@@ -304,7 +305,8 @@ impl Controller {
         let chain = controller.state.chain();
         let holders = signed.check(chain).map_err(refused)?;
 
-        let (report, now) = (&signed.report, unix_seconds());
+        let report = &signed.report;
+        let now = unix_seconds();
         let held = report.time.unix_seconds();
         if held > now.saturating_add(CLOCK_TOLERANCE) {
             return Err(conflict(format!(
@@ -427,7 +429,8 @@ fn check_proven(report: &DrillReport, running: &Registry) -> Result<(), String> 
     let proven: BTreeMap<_, _> = report.keys.iter().map(named).collect();
 
     for known in running.master_keys() {
-        let (customer, version) = (known.customer.to_string(), known.version.to_string());
+        let customer = known.customer.to_string();
+        let version = known.version.to_string();
         let what = format!("master key {version} of customer {customer}");
         match proven.get(&(customer, version)) {
             Some(commitment) if *commitment.as_bytes() != known.commitment => {

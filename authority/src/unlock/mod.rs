@@ -89,7 +89,8 @@ impl Controller {
         controller: &mut ControllerState,
         minutes: Option<u16>,
     ) -> Result<SessionReply, Problem> {
-        let (by, unlocking) = (self.lifetime(minutes)?, controller.phase.unlocking()?);
+        let by = self.lifetime(minutes)?;
+        let unlocking = controller.phase.unlocking()?;
         let extension = unlocking
             .session
             .extension(by, controller.state.chain(), |bytes| {
@@ -322,7 +323,8 @@ fn open_both_locks(
     state: &StateDir,
     token: &Token,
 ) -> Result<SealingKey, UnlockError> {
-    let (chain, manifest) = (state.chain(), state.chain().current());
+    let chain = state.chain();
+    let manifest = state.chain().current();
     let context = SealContext::of(chain);
     let hsm_key = token.compare(chain)?;
     let wrap = state

@@ -42,7 +42,8 @@ impl Collecting {
     fn warn_of(&mut self, refused: &Refused, holder: &str) {
         self.refused += 1;
         if self.refused.is_power_of_two() {
-            let (count, reason) = (self.refused, refused.as_str());
+            let count = self.refused;
+            let reason = refused.as_str();
             tracing::warn!(holder, reason, count, "refused an answer");
         }
     }
@@ -82,7 +83,8 @@ impl Controller {
             return Err(refused_problem(&Refused::OtherSession));
         }
 
-        let (holder, again) = (envelope.holder.as_str(), open.session.has_judged(envelope));
+        let holder = envelope.holder.as_str();
+        let again = open.session.has_judged(envelope);
         let outcome = open.session.accept(envelope, Instant::now());
 
         // Log only answers that a holder signed. Otherwise unauthenticated callers could fill the disk.
@@ -123,7 +125,8 @@ impl Controller {
         lifetime: Duration,
     ) -> Result<Opening<'a>, Problem> {
         let last = self.shared.log.last_checkpoint();
-        let (head, digests) = (last.head(), *lock(&self.shared.digests));
+        let head = last.head();
+        let digests = *lock(&self.shared.digests);
 
         Ok(Opening {
             chain: controller.state.chain(),

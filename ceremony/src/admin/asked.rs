@@ -177,7 +177,8 @@ pub(super) fn confirm_share<'a>(
 }
 
 fn holders_of(set: &SetDescription, reader: &HolderPublic) -> Vec<Line> {
-    let (number, threshold) = (set.epoch(), set.threshold());
+    let number = set.epoch();
+    let threshold = set.threshold();
     let mut lines = vec![Line::text(format!(
         "Any {threshold} holders of admin set {number} then hold the SO PIN:"
     ))];

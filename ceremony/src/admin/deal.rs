@@ -47,7 +47,8 @@ pub struct PlannedSet<'a> {
 impl<'a> PlannedSet<'a> {
     /// The next set. The plan must name `current`, the set in force, so that one approval can deal only one set.
     pub(super) fn next(&self, current: &SetDescription, state: &StateDir) -> Result<&'a SetPlan> {
-        let (plan, manifest) = (self.plan, state.chain().current());
+        let plan = self.plan;
+        let manifest = state.chain().current();
         let next = plan.admin.as_ref().ok_or_else(|| {
             usage("the plan has no [admin] table, so it does not say who gets the next admin set")
                 .remedy_is("name the next admin holders in a plan, and check it")
@@ -229,7 +230,8 @@ impl<'a> Deal<'a> {
         }
 
         if !self.collector.is_complete() {
-            let (have, need) = (self.collector.have(), set.threshold().m());
+            let have = self.collector.have();
+            let need = set.threshold().m();
             let message = format!(
                 "only {}; {need} are needed",
                 agreeing(
@@ -304,7 +306,8 @@ impl<'a> Deal<'a> {
         written: &mut Vec<PathBuf>,
     ) -> Result<Vec<OpenedShare>> {
         let make = |number| {
-            let (medium, pin) = (prompter.medium(seat, number)?, prompter.pin(seat, number)?);
+            let medium = prompter.medium(seat, number)?;
+            let pin = prompter.pin(seat, number)?;
             let copy = NewCopy {
                 share,
                 number,

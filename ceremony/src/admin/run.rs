@@ -157,7 +157,8 @@ impl Run<'_> {
         }
 
         // Show who gets the next set before anybody gives a share.
-        let (set, next) = (steps::in_force(&chain), to_be(&plan, chain.current()));
+        let set = steps::in_force(&chain);
+        let next = to_be(&plan, chain.current());
         self.stage
             .done(steps::standing(&set, &next, plan.threshold));
         if let (Some(approval), Some(planned)) = (approval, self.order.planned) {
@@ -257,7 +258,8 @@ impl Run<'_> {
 
     /// The error for a failure after the SO PIN of `set` was reconstructed, but before the record was stored.
     fn not_renewed(&self, set: &SetDescription, error: Error) -> Error {
-        let (number, hsms) = (set.epoch().number(), self.serials().join(", "));
+        let number = set.epoch().number();
+        let hsms = self.serials().join(", ");
         let message = format!(
             "the SO PIN of admin set {number} was reconstructed, but no new set was dealt: HSM {hsms} is unchanged \
              and still has that SO PIN"

@@ -117,7 +117,8 @@ pub(super) fn run<C: Change>(change: &C, mode: &ModeArgs) -> Result {
     } else if mode.open {
         open(change)
     } else if mode.request {
-        let (out, request) = (change.out()?, join(change)?.request);
+        let out = change.out()?;
+        let request = join(change)?.request;
         let until = request.session.session.expires;
         write_request_file(out, (&request.write(C::REQUEST), until))
     } else if mode.show {

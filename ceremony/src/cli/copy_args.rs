@@ -106,7 +106,8 @@ impl<T> ForCopy<T> {
                 && (1..=set.copies).contains(&self.copy)
         };
 
-        let (holder, copy) = (&self.holder, self.copy);
+        let holder = &self.holder;
+        let copy = self.copy;
         let mut sets = plan.sets().filter(fits).map(|(kind, _)| kind);
         let (message, remedy) = match (sets.next(), sets.next()) {
             (Some(set), None) => {

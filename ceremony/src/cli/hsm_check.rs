@@ -272,7 +272,8 @@ impl<'a> Trial<'a> {
     /// All findings, and the closing verdict.
     fn in_full(&self, so_pin: Option<&Pin>) -> (Fitness, &'static str) {
         let mut fitness = self.as_user();
-        let (will_do, of_user) = (fitness.will_do(), fitness.findings.len());
+        let will_do = fitness.will_do();
+        let of_user = fitness.findings.len();
         self.as_officer(&mut fitness, so_pin);
 
         let verdict = match (will_do, fitness.will_do()) {

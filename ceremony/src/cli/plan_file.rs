@@ -34,7 +34,8 @@ impl<'a> PlanFile<'a> {
 
     /// Selects the form that most of these approvals are for.
     pub fn approved(path: &'a Path, approvals: &[PathBuf]) -> Result<Self> {
-        let (file, approvals) = (Self::read(path)?, approvals::read(approvals, |_| true)?);
+        let file = Self::read(path)?;
+        let approvals = approvals::read(approvals, |_| true)?;
         Ok(file.most_named(|hash| {
             approvals
                 .iter()

@@ -132,7 +132,8 @@ impl Given<'_> {
     }
 
     fn check_pairs(&self) -> Result {
-        let (shares, pins) = (self.shares.len(), self.pin_files.len());
+        let shares = self.shares.len();
+        let pins = self.pin_files.len();
         if [0, shares, shares + self.pages.len()].contains(&pins) {
             return Ok(());
         }
@@ -214,7 +215,8 @@ impl Gathered {
         }
 
         for path in given.pages {
-            let (page, pin) = (read_page(path)?, pins.next());
+            let page = read_page(path)?;
+            let pin = pins.next();
             let opened = present.open(path, pin, |key| Ok(page.unseal(key)?))?;
             judge(&present.offered(path, &opened))?;
             present.shares.push(opened);
@@ -423,7 +425,8 @@ pub(crate) fn share_pins(
 ) -> Result<Vec<(PathBuf, Option<PathBuf>)>> {
     let split = |text: &String| {
         let (share, pin) = text.split_once('=').unwrap_or((text, ""));
-        let (share, pin) = (PathBuf::from(share), PathBuf::from(pin));
+        let share = PathBuf::from(share);
+        let pin = PathBuf::from(pin);
         if shares.contains(&share) && !pin.as_os_str().is_empty() {
             return Ok((share, pin));
         }
@@ -443,7 +446,8 @@ pub(crate) fn share_pins(
 /// Opens each key file with the matching passphrase file, or prompts for the passphrase. Never prompts if a key file is
 /// missing.
 pub(crate) fn open_keys(paths: &[PathBuf], passphrases: &[PathBuf]) -> Result<Vec<HolderSecrets>> {
-    let (keys, files) = (paths.len(), passphrases.len());
+    let keys = paths.len();
+    let files = passphrases.len();
     if files != 0 && files != keys {
         let message = format!("{keys} --holder-key and {files} --passphrase-file do not pair up");
         let remedy = Some("pass one --passphrase-file for each --holder-key, in the same order");

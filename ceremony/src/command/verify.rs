@@ -142,7 +142,8 @@ impl Given<'_> {
 
         if kind == CeremonyKind::Reshare {
             let parse = |bytes: &[u8]| SignedReshareTranscript::parse(bytes).map_err(|e| said(&e));
-            let (transcript, chain) = (&read(path, parse)?, &self.chain()?);
+            let transcript = &read(path, parse)?;
+            let chain = &self.chain()?;
             let papers = ResharePapers {
                 transcript,
                 chain,

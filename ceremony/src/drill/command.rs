@@ -161,7 +161,8 @@ fn at_the_machine(args: &DrillArgs) -> Result {
         None => join(&args.socket)?,
     };
 
-    let (mut last, backup) = (None, reply.backup.clone());
+    let mut last = None;
+    let backup = reply.backup.clone();
     let given = give_all(args, reply, arrivals, &mut last);
     if given.is_err() && args.backup.is_some() {
         leave(args, last.as_ref());

@@ -268,7 +268,9 @@ impl DealtSet {
 
     /// Pairs each share with its recipient.
     fn address(self, genesis: AuthorityId) -> impl Iterator<Item = Slot> {
-        let (set_id, epoch, kind) = (self.set_id, self.epoch, self.kind);
+        let set_id = self.set_id;
+        let epoch = self.epoch;
+        let kind = self.kind;
         let threshold = self.plan.threshold;
         let slot = move |(value, planned): (ShareValue, PlannedHolder)| Slot {
             kind,
@@ -324,7 +326,8 @@ impl ManifestDraft {
         read_back: OpenedShare,
         agreed: &Agreed<'_, Offer>,
     ) -> Result {
-        let (manifest, key) = (&agreed.matter().manifest, agreed.signing_key());
+        let manifest = &agreed.matter().manifest;
+        let key = agreed.signing_key();
         let other_share = || differs(index).remedy_is(CHECK_MEDIUM);
         let set = self.manifest.set(kind).ok_or_else(other_share)?;
         let mut slots = self.slots.iter_mut();
@@ -382,7 +385,8 @@ impl ManifestDraft {
     /// # Errors
     /// When a holder has not confirmed, or a set does not open.
     pub fn finish(self, node_signature: NodeSignature) -> Result<Founded> {
-        let (mut signatures, mut confirmations) = (self.authorised, Vec::new());
+        let mut signatures = self.authorised;
+        let mut confirmations = Vec::new();
         let mut read_back = Vec::new();
         for slot in self.slots {
             let index = slot.share.index();
@@ -552,7 +556,8 @@ mod tests {
     #[test]
     fn a_share_read_back_from_another_slot_or_set_is_refused() {
         let (mut genesis, holders, _) = testing::genesis(2, 2);
-        let (mine, yours) = (first(), (SetKind::Unlock, ShareIndex::new(2).unwrap()));
+        let mine = first();
+        let yours = (SetKind::Unlock, ShareIndex::new(2).unwrap());
         let dir = tempfile::tempdir().unwrap();
         let path = testing::write(&genesis, 2, dir.path());
         let opened = crate::keys::sharefile::open(&path, &holders[1]).unwrap();

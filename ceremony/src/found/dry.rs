@@ -89,7 +89,8 @@ impl Ceremony<'_> {
 
         let offer = draft.offer()?;
         for stand_in in stand_ins {
-            let (kind, index) = (stand_in.kind, stand_in.index);
+            let kind = stand_in.kind;
+            let index = stand_in.index;
             let dealt = draft.share(kind, index);
             let (share, recipient) = dealt.ok_or_else(|| no_such_share(index))?;
             let write = |copy: u8, recipient| {

@@ -42,7 +42,8 @@ impl Ceremony<'_> {
         token: &Token,
         (present, recovery): (&Present, Option<RecoveryRecord>),
     ) -> Result<SignedTranscript> {
-        let (plan, manifest) = (self.init.plan, founded.chain.current());
+        let plan = self.init.plan;
+        let manifest = founded.chain.current();
         let transcript = Transcript {
             v: quorum::Version1,
             ceremony: match self.init.purpose {

@@ -29,7 +29,8 @@ pub(crate) struct Token {
 
 impl Ceremony<'_> {
     pub(crate) fn prepare_directories(&mut self) -> Result {
-        let (state, out) = (self.init.state_dir, self.init.out_dir);
+        let state = self.init.state_dir;
+        let out = self.init.out_dir;
         if state.join("state.db").exists() {
             return Err(dta_exists(state, self.init.purpose));
         }
@@ -154,7 +155,8 @@ fn dta_exists(state: &Path, purpose: Purpose) -> Error {
 /// Refuses two directories if one contains the other. People pass the files in `out` around, but never those in
 /// `state`.
 fn refuse_one_place(state: &Path, out: &Path) -> Result {
-    let (within_out, within_state) = (real_path(state)?, real_path(out)?);
+    let within_out = real_path(state)?;
+    let within_state = real_path(out)?;
     if within_out.starts_with(&within_state) || within_state.starts_with(&within_out) {
         let message = format!(
             "{} and {} overlap: the shares would be stored with the state that they unlock",

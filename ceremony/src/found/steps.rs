@@ -67,7 +67,9 @@ pub fn recorded(sequence: &[Step]) -> Vec<&'static str> {
 }
 
 pub(crate) fn plan(plan: &Plan) -> Step {
-    let (authority, sizes, hash) = (&plan.authority, sizes(plan), &plan.hash);
+    let authority = &plan.authority;
+    let sizes = sizes(plan);
+    let hash = &plan.hash;
     let line = format!("plan for {authority} checked: {sizes}, sha256 {hash}");
     Step::new("plan", line)
 }
@@ -191,7 +193,8 @@ pub(crate) fn k_hsm() -> Step {
 }
 
 pub(super) fn share(plan: &Plan, set: SetKind, index: ShareIndex, name: impl Display) -> Step {
-    let (of, n) = (prefix(set), threshold(plan, set).n());
+    let of = prefix(set);
+    let n = threshold(plan, set).n();
     let signed = match (set, plan.succeeds) {
         (SetKind::Unlock, None) => "the manifest",
         _ => "for it",
@@ -208,7 +211,8 @@ pub(crate) fn open_set(plan: &Plan, set: SetKind) -> Step {
         SetKind::Admin => ("admin-open", "open the admin set"),
         SetKind::Domain => ("domain-open", "yield the manifest's domain key"),
     };
-    let (m, of) = (threshold(plan, set).m(), prefix(set));
+    let m = threshold(plan, set).m();
+    let of = prefix(set);
     let line = format!("{m} of the {of}shares that were read back {open}");
     Step::new(name, line)
 }

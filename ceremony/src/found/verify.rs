@@ -31,7 +31,8 @@ pub struct FoundingPapers<'a> {
 /// # Errors
 /// [`Misfit`]: the first mismatch.
 pub fn verify(papers: FoundingPapers<'_>) -> Result<Proven, Misfit> {
-    let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
+    let transcript = &papers.transcript.transcript;
+    let plan = papers.plan;
     let chain = ManifestChain::verify(vec![papers.manifest.clone()])?;
     match transcript.ceremony {
         CeremonyKind::Init => {}
@@ -104,7 +105,8 @@ fn check_further_set(
     chain: &ManifestChain,
     plan: &Plan,
 ) -> Result<String, Misfit> {
-    let (kind, the) = (recorded.set, "the manifest");
+    let kind = recorded.set;
+    let the = "the manifest";
     // Earlier checks showed that both have this set.
     let (Some(set), Some(planned)) = (chain.genesis().set(kind), plan.set(kind)) else {
         return Err(Misfit::Confirmation(kind));

@@ -62,7 +62,8 @@ pub(super) fn parties(
     }
 
     while known.len() < order.members.len() {
-        let (number, others) = (known.len(), order.members.len() - 1);
+        let number = known.len();
+        let others = order.members.len() - 1;
         let name = console::ask(
             &format!("Name of other party {number} of {others}: "),
             OTHERS,

@@ -55,7 +55,8 @@ impl LostLog {
             source: Source::Backup,
         };
         if let Some(given) = given {
-            let (have, theirs) = (known.last.head(), given.head());
+            let have = known.last.head();
+            let theirs = given.head();
             if have.size == theirs.size && have.root != theirs.root {
                 let message = format!(
                     "the backup's checkpoint and the one you passed are from two different logs, both with {}",

@@ -192,7 +192,9 @@ impl Run<'_> {
             wrap,
             k_hsm,
         } = drafted;
-        let (set_id, epoch, hash) = (context.set_id, context.epoch, draft.manifest().hash());
+        let set_id = context.set_id;
+        let epoch = context.epoch;
+        let hash = draft.manifest().hash();
 
         let present = self.ceremony.hand_out(&mut draft)?;
         let founded = self.ceremony.finish(draft, &token.node)?;
@@ -278,7 +280,8 @@ impl Run<'_> {
             |_, agreed| draft.authorise(agreed).with_exit(Exit::Refused),
         )?;
         if !collector.is_complete() {
-            let (have, need) = (collector.have(), domain.set.threshold().m());
+            let have = collector.have();
+            let need = domain.set.threshold().m();
             let message = format!("only {have} of the {need} domain shares needed were entered");
             let remedy = "call more domain holders; each brings their own share and key";
             return Err(refused(message).remedy_is(remedy));
@@ -385,7 +388,8 @@ impl Run<'_> {
         quorum: &[Holder],
         (before, transcript): (&Checkpoint, &SignedTranscript),
     ) -> Event {
-        let (backup, manifest) = (self.recover.backup, chain.current());
+        let backup = self.recover.backup;
+        let manifest = chain.current();
         Event::CeremonyRecover {
             authority: Hash::from(*chain.authority_id().as_bytes()),
             name: manifest.authority.to_string(),

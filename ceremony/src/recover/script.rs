@@ -38,7 +38,8 @@ fn sections(plan: &Plan, domain: &SetDescription) -> Vec<Section> {
 }
 
 fn roles(plan: &Plan, domain: &SetDescription) -> Section {
-    let (old, new) = (domain.threshold(), plan.unlock.threshold);
+    let old = domain.threshold();
+    let new = plan.unlock.threshold;
     let told = format!(
         "Any {} of these {} domain holders must attend, with share and key. All {} new unlock holders must attend, with their keys.",
         old.m(),

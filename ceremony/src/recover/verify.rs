@@ -32,7 +32,8 @@ pub struct RecoveryPapers<'a> {
 /// # Errors
 /// [`Misfit`]: the first mismatch.
 pub fn verify_recovery(papers: RecoveryPapers<'_>) -> Result<Proven, Misfit> {
-    let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
+    let transcript = &papers.transcript.transcript;
+    let plan = papers.plan;
     let record = match (&transcript.ceremony, &transcript.recovery) {
         (CeremonyKind::Recovery, Some(record)) => record,
         _ => return Err(Misfit::NotARecovery),

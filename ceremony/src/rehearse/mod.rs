@@ -167,7 +167,8 @@ pub fn rehearse(mut rehearsal: Rehearsal<'_>) -> Result {
         steps: Steps::default(),
     };
 
-    let (state_dir, out_dir) = (directory.join("state"), directory.join("ceremony"));
+    let state_dir = directory.join("state");
+    let out_dir = directory.join("ceremony");
     let order = Init {
         plan: &rehearsed,
         approved: &Approved::by_nobody(),
@@ -230,7 +231,8 @@ fn is_of(key: &HolderSecrets, holder: &PlannedHolder) -> bool {
 /// M holders unlock the state directory as after a restart. M holders of each other set open what that set protects:
 /// for example, the admin holders log in with the SO PIN.
 fn drill(plan: &Plan, prompter: &mut RehearsalPrompter<'_>, made: &Made<'_>) -> Result {
-    let (state_dir, shares) = (made.state_dir, made.shares);
+    let state_dir = made.state_dir;
+    let shares = made.shares;
     let state = StateDir::open(state_dir).context(CANNOT_OPEN_STATE)?;
     let chain = state.chain();
     let secret = open_set(plan, prompter, (chain, SetKind::Unlock, shares))?;

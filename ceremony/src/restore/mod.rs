@@ -559,7 +559,8 @@ fn refuse_used(directory: &Path) -> Result {
 /// The registry changes that a backup lacks, one per line. The backup is at `generation` and was made when the log had
 /// `since` entries.
 pub fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<String>> {
-    let (mut changes, mut renumbered) = (Vec::new(), false);
+    let mut changes = Vec::new();
+    let mut renumbered = false;
     auditor::show(log, &Filter::default(), |entry| {
         renumbered |= entry.event == "restored" && entry.index >= since;
         let change = ![

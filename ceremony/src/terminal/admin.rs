@@ -51,7 +51,8 @@ impl Prompter for AdminTerminal {
     }
 
     fn bring(&mut self, asked: Asked<'_>) -> Result<Option<Brought>, AskError> {
-        let (set_id, number) = (asked.set.set_id(), asked.set.epoch());
+        let set_id = asked.set.set_id();
+        let number = asked.set.epoch();
         let set = format!("Admin set {set_id}, number {number}");
         self.keyboard.bring(&set, asked)
     }

@@ -137,7 +137,8 @@ impl ShareHolder<'_> {
 
 /// The request for `--json`: the session's fields and the notes for the holder.
 pub(crate) fn asked(recognised: &Recognised<'_>) -> Value {
-    let (session, before) = (recognised.session(), recognised.earlier_report());
+    let session = recognised.session();
+    let before = recognised.earlier_report();
     json!({
         "authority": recognised.authority(),
         "authority_id": session.authority_id,
@@ -156,7 +157,8 @@ pub(crate) fn asked(recognised: &Recognised<'_>) -> Value {
 pub(crate) fn signed_note(recognised: &Recognised<'_>) -> Option<String> {
     let session = recognised.session();
     let chain = recognised.chain();
-    let (shown, note) = (session.checkpoint?, session.note.as_deref()?);
+    let shown = session.checkpoint?;
+    let note = session.note.as_deref()?;
 
     let mut nodes = chain.current().node_keys.iter();
     let node = nodes.find(|key| key.node == session.node)?;

@@ -53,7 +53,8 @@ pub(super) fn extend<'a>(
     };
 
     // A damaged line must not keep a holder from unlocking.
-    let (known, length) = (Vec::from_iter(lines(&text).flatten()), text.len());
+    let known = Vec::from_iter(lines(&text).flatten());
+    let length = text.len();
     for (authority, note) in logs {
         let last = known.iter().rfind(|one| one.authority == authority);
         if last.and_then(|last| last.checkpoint.as_deref()) != note {

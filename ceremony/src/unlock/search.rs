@@ -44,7 +44,8 @@ pub(crate) fn files<'a>(near: impl IntoIterator<Item = &'a Path>) -> Found {
 }
 
 fn below(place: PathBuf) -> Vec<PathBuf> {
-    let (mut found, mut left) = (Vec::new(), MOST_ENTRIES);
+    let mut found = Vec::new();
+    let mut left = MOST_ENTRIES;
     let mut directories = VecDeque::from([(place, 1)]);
     while let Some((directory, depth)) = directories.pop_front().filter(|_| left > 0) {
         let mut entries: Vec<_> = directory

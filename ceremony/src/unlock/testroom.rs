@@ -28,9 +28,11 @@ pub(super) fn reshared(dealt: Dealt) -> (Dealt, Vec<Zeroizing<Vec<u8>>>) {
         shares,
     } = dealt;
     let before = chain.current().clone();
-    let (threshold, rng) = (before.unlock.threshold(), &mut UnwrapErr(SysRng));
+    let threshold = before.unlock.threshold();
+    let rng = &mut UnwrapErr(SysRng);
     let (values, commitments) = split(&QuorumSecret::random(rng), threshold, rng);
-    let (set_id, epoch) = (SetId::random(rng), Epoch::new(2));
+    let set_id = SetId::random(rng);
+    let epoch = Epoch::new(2);
     let roster = before.unlock.roster().to_vec();
     let mut manifest = before.clone();
     manifest.predecessor = Some(before.hash());
@@ -166,7 +168,8 @@ impl Room {
         session: &QuorumSession,
         envelope: Envelope,
     ) -> Envelope {
-        let (enc, ciphertext) = (&envelope.enc, &envelope.ciphertext);
+        let enc = &envelope.enc;
+        let ciphertext = &envelope.ciphertext;
         let message = Envelope::signed_message(&session.hash(), envelope.index, enc, ciphertext);
         Envelope {
             signature: self.holder(signer).signing_key().sign(ENVELOPE, &message),

@@ -149,7 +149,8 @@ impl<'a> Progress<'a> {
             .cloned()
             .collect();
 
-        let (have, m) = (report.accepted.len(), report.set.m);
+        let have = report.accepted.len();
+        let m = report.set.m;
         let time = format!("{}:{:02} left", left / 60, left % 60);
         if have >= usize::from(m) {
             return format!("sealed, {have} of {m}, {time}; enough shares: see `dta status`");

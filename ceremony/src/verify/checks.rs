@@ -43,7 +43,8 @@ pub(crate) fn check_manifest(
 
     check_machine(manifest)?;
     let token = &manifest.hsm_keys[0];
-    let (serial, label) = (&transcript.token.serial, &transcript.token.label);
+    let serial = &transcript.token.serial;
+    let label = &transcript.token.label;
     same("token.serial", &serial.as_str(), the, &token.hsm.as_str())?;
     same(
         "token.label",

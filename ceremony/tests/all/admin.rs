@@ -404,7 +404,8 @@ fn an_unlock_set_of_people_who_have_the_so_pin_is_refused_and_of_an_hsm_that_was
     assert_eq!(refused(["bea", "cleo"]).unwrap_err(), of_set_one);
     refused(["uma", "cleo"]).unwrap();
 
-    let (ann, bea) = (room.machine.key("ann"), room.machine.key("bea"));
+    let ann = room.machine.key("ann");
+    let bea = room.machine.key("bea");
     room.renew_to(2, &[ann, bea], "two").unwrap();
     assert!(refused(["ann", "bea"]).unwrap_err().contains("admin set 2"));
     refused(["bea", "cleo"]).unwrap();
@@ -439,7 +440,8 @@ fn who_holds_the_so_pin_now_approves_only_if_the_plan_says_so() {
     assert_eq!(approved_by(["uma", "cleo"], false).unwrap_err(), cleo);
     approved_by(["uma", "cleo"], true).unwrap();
     // The SO PIN now belongs to another set, which no manifest lists.
-    let (ann, bea) = (room.machine.key("ann"), room.machine.key("bea"));
+    let ann = room.machine.key("ann");
+    let bea = room.machine.key("bea");
     room.renew_to(2, &[ann, bea], "two").unwrap();
     approved_by(["uma", "cleo"], false).unwrap();
 }

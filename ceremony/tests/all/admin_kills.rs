@@ -33,7 +33,8 @@ fn renewal() {
         return;
     };
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
-    let (from, out) = (read("from"), read("out"));
+    let from = read("from");
+    let out = read("out");
     let passphrase = Passphrase::entered(PASSPHRASE.into()).unwrap();
     let keys: Vec<_> = ["ann", "bea"]
         .map(|name| directory.join(format!("keys/{name}.holder")))

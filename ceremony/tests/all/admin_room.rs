@@ -75,7 +75,8 @@ impl Room {
 
     /// Rehearses on this token with the holders' own keys. Keeps the state and shares, as a founding would.
     pub fn rehearse(&self) -> base::Result {
-        let (hsm, pin) = (RefCell::new(self.admin_hsm()), self.machine.hsm.so_pin());
+        let hsm = RefCell::new(self.admin_hsm());
+        let pin = self.machine.hsm.so_pin();
         let rehearsal = Rehearsal {
             plan: &self.machine.plan,
             hsm: &self.machine.hsm.client(),

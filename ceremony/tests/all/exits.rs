@@ -29,7 +29,8 @@ fn what_exists_is_a_conflict_wherever_it_is_met() {
 fn a_wrong_passphrase_is_a_refusal_and_a_missing_key_a_usage_error() {
     let wrong = || HolderSecretsError::WrongPassphrase("alice.holder".into());
     assert_eq!(exit(wrong()), Exit::Refused);
-    let (holder, source) = ("alice".into(), wrong());
+    let holder = "alice".into();
+    let source = wrong();
     assert_eq!(exit(PrompterError::Key { holder, source }), Exit::Refused);
     let absent = PrompterError::Absent("bob".parse().unwrap());
     assert_eq!(exit(absent), Exit::Usage);
@@ -37,6 +38,7 @@ fn a_wrong_passphrase_is_a_refusal_and_a_missing_key_a_usage_error() {
 
 #[test]
 fn the_hsm_has_its_own_code() {
-    let (what, label) = ("seal key".into(), "x".into());
+    let what = "seal key".into();
+    let label = "x".into();
     assert_eq!(exit(HsmError::KeyMissing { what, label }), Exit::Hsm);
 }

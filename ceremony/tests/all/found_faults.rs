@@ -87,8 +87,10 @@ fn the_medium_that_vanishes_half_way_is_named() {
 fn an_hsm_that_dies_half_way_is_named_and_what_is_left_on_it_too() {
     let mut machine = Machine::new(2, 2);
     let hsm = machine.hsm.client();
-    let (plan, keys) = (machine.plan.clone(), machine.keys());
-    let (state_dir, out_dir) = (machine.path("a-state"), machine.path("a-out"));
+    let plan = machine.plan.clone();
+    let keys = machine.keys();
+    let state_dir = machine.path("a-state");
+    let out_dir = machine.path("a-out");
     let softhsm = &mut machine.hsm;
     let mut prompter = Eventful {
         keys: KeysAtHand::new(keys, wall_clock as fn() -> Timestamp, |_, _| {}),
@@ -173,7 +175,8 @@ fn a_ceremony_to_be_killed() {
         keys,
         at: at.to_str().unwrap().parse().unwrap(),
     };
-    let (state_dir, out_dir) = (dir.join("a-state"), dir.join("a-out"));
+    let state_dir = dir.join("a-state");
+    let out_dir = dir.join("a-out");
     let init = Init {
         plan: &plan,
         approved: &Approved::by_nobody(),
@@ -221,7 +224,8 @@ mod slow {
                 }
             }
             // Reusing the directories is refused if they contain anything. Otherwise they are untouched.
-            let (hsm, out) = (machine.hsm.client(), dir.path().join("a-out"));
+            let hsm = machine.hsm.client();
+            let out = dir.path().join("a-out");
             let init = Init {
                 plan: &machine.plan,
                 approved: &Approved::by_nobody(),

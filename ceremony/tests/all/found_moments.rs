@@ -254,7 +254,8 @@ mod slow {
         let steps = u32::try_from(found::steps::sequence(&plan).len()).unwrap();
         for at in 1..=steps {
             let directory = place.attempt();
-            let (hsm, keys) = (place.machine.hsm.client(), place.machine.keys());
+            let hsm = place.machine.hsm.client();
+            let keys = place.machine.keys();
             let softhsm = &mut place.machine.hsm;
             let mut prompter = Unplugging {
                 keys: KeysAtHand::new(keys, wall_clock as fn() -> Timestamp, |_, _| {}),

@@ -67,9 +67,11 @@ impl Lost {
     /// Retires the bank's first key, and backs the D-TA up again.
     pub fn retire(&mut self) {
         let mut state = StateDir::open(&self.path("a-state")).unwrap();
-        let (machine, out) = (&self.machine, self.path("a-out"));
+        let machine = &self.machine;
+        let out = self.path("a-out");
         let key = sealing_key(&state, &machine.hsm.client(), &out, &machine.holders);
-        let (bank, k1) = ("bank".parse().unwrap(), "k1".parse().unwrap());
+        let bank = "bank".parse().unwrap();
+        let k1 = "k1".parse().unwrap();
         state
             .retire_master_key(&key, &bank, k1, wall_clock())
             .unwrap();
@@ -120,11 +122,11 @@ impl Lost {
         prompter: &mut KeysAtHand<fn() -> Timestamp>,
         change: impl FnOnce(&mut Recover<'_>),
     ) -> Result<Recovered, Failure> {
-        let (hsm, approved, pins) = (self.spare.client(), Approved::by_nobody(), Pins::default());
-        let (state_dir, out_dir) = (
-            self.path(&format!("{name}-state")),
-            self.path(&format!("{name}-out")),
-        );
+        let hsm = self.spare.client();
+        let approved = Approved::by_nobody();
+        let pins = Pins::default();
+        let state_dir = self.path(&format!("{name}-state"));
+        let out_dir = self.path(&format!("{name}-out"));
         let mut order = Recover {
             plan: &self.plan,
             approved: &approved,

@@ -60,7 +60,8 @@ impl Machine {
             };
             names.iter().map(of).collect::<Vec<_>>()
         };
-        let (admin, domain) = (public(admin), public(domain));
+        let admin = public(admin);
+        let domain = public(domain);
         let text = plan::template(TemplateInput {
             authority: &"Test D-TA".parse().unwrap(),
             m,
@@ -120,10 +121,8 @@ impl Machine {
         name: &str,
     ) -> Result<Report, Failure> {
         let hsm = self.hsm.client();
-        let (state_dir, out_dir) = (
-            self.path(&format!("{name}-state")),
-            self.path(&format!("{name}-out")),
-        );
+        let state_dir = self.path(&format!("{name}-state"));
+        let out_dir = self.path(&format!("{name}-out"));
         let init = Init {
             plan,
             approved: &Approved::by_nobody(),

@@ -190,7 +190,8 @@ fn a_plan_that_does_not_fit_the_backup_is_refused_before_anything_is_asked() {
 fn a_token_on_which_the_d_ta_lives_by_a_change_that_the_backup_does_not_know_is_not_recovered_onto()
 {
     let lost = Lost::new();
-    let (authority, client) = (lost.backup.chain().authority_id(), lost.spare.client());
+    let authority = lost.backup.chain().authority_id();
+    let client = lost.spare.client();
     let label = AnchorObject::label(&authority);
     let refused = |anchor: &str| {
         client.put_data(&label, anchor.as_bytes()).unwrap();
@@ -283,7 +284,8 @@ fn a_holder_in_force_approves_a_recovery_only_if_its_plan_says_so() {
     let yara = holder("yara");
     let approvers: String = [gina, yara.public()]
         .map(|who| {
-            let (name, key) = (who.name.as_str(), who.sign_key);
+            let name = who.name.as_str();
+            let key = who.sign_key;
             format!("[[approval.approvers]]\nname = \"{name}\"\nsign_key = \"{key}\"\n")
         })
         .concat();
@@ -375,7 +377,8 @@ fn the_pin_of_a_retired_key_vouches_for_nothing_alone() {
         }
         pins
     };
-    let (retired, both) = (pins(&[0]), pins(&[0, 1]));
+    let retired = pins(&[0]);
+    let both = pins(&[0, 1]);
     let recover = |pins: &Pins| {
         lost.recover_with("b", &mut lost.prompter(&[0, 1]), |order| {
             order.pins = Box::leak(Box::new(pins.clone()));
@@ -525,7 +528,8 @@ mod slow {
     #[test]
     fn the_hsm_lost_after_any_step_leaves_no_d_ta_or_a_whole_one_and_the_next_run_works() {
         let mut lost = Lost::new();
-        let (mut at, mut not_done) = (0, 0);
+        let mut at = 0;
+        let mut not_done = 0;
         loop {
             at += 1;
             UNPLUG.set((at, lost.spare.server().id()));

@@ -109,7 +109,8 @@ fn the_papers_of_a_ceremony_fit_and_the_first_thing_that_does_not_is_named() {
 
 #[test]
 fn another_plan_manifest_or_verifier_key_does_not_fit() {
-    let (one, other) = (held(), held());
+    let one = held();
+    let other = held();
     let misfit = one
         .verify(&one.transcript, &other.machine.plan)
         .unwrap_err();

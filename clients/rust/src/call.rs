@@ -79,7 +79,8 @@ impl Client {
     /// # Errors
     /// [`ClientError::Tls`] if TLS cannot be set up.
     pub fn new(config: Config) -> Result<Client, ClientError> {
-        let (key, notes) = (config.key.map(Arc::new), Notes::in_files(&config.seen_dir));
+        let key = config.key.map(Arc::new);
+        let notes = Notes::in_files(&config.seen_dir);
         let manner = Manner {
             timeout: config.timeout,
             retry: config.retry,
@@ -307,7 +308,8 @@ impl Client {
         which: impl Into<Which<'_>>,
         source: Source<'_>,
     ) -> Result<Issued<Vec<Permit>>, ClientError> {
-        let (question, identities) = (self.by_tickets(tickets, source, which.into())?, [*identity]);
+        let question = self.by_tickets(tickets, source, which.into())?;
+        let identities = [*identity];
         PermitChunks::new(self, question, &identities, days)
             .await?
             .all()
@@ -393,7 +395,8 @@ impl Client {
         credential: impl Fn(&Dta) -> Option<By>,
     ) -> Result<Question<'_>, ClientError> {
         let group = self.group().filter(|_| source == Source::All);
-        let (mut asked, mut lacking) = (Vec::new(), None);
+        let mut asked = Vec::new();
+        let mut lacking = None;
         for dta in self.select(source)? {
             let version = self.version(dta, which)?;
             match credential(dta) {

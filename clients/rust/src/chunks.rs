@@ -170,7 +170,8 @@ impl<'a> PermitChunks<'a> {
         &self,
         request: TimePermitRequest,
     ) -> Result<(Replies, Vec<Verified<VerifiedChunk>>), ClientError> {
-        let (points, is_group) = (SharedPoints::default(), self.question.group.is_some());
+        let points = SharedPoints::default();
+        let is_group = self.question.group.is_some();
         let call = |Asked { dta, by, version }| {
             let points = points.clone();
             let request = TimePermitRequest {
@@ -195,7 +196,8 @@ impl<'a> PermitChunks<'a> {
         mut replies: Replies,
     ) -> Result<(Replies, Vec<Verified<VerifiedChunk>>), ClientError> {
         let results = self.next_of_each(&mut replies.streams).await;
-        let (is_cut, mut chunks) = (results.iter().any(is_cut), Vec::new());
+        let is_cut = results.iter().any(is_cut);
+        let mut chunks = Vec::new();
         for (stream, result) in replies.streams.iter().zip(results) {
             match (result, self.question.group) {
                 (Ok(chunk), _) => chunks.push(chunk),
@@ -222,7 +224,8 @@ impl<'a> PermitChunks<'a> {
         &self,
         streams: &mut [PermitStream],
     ) -> Vec<Result<Verified<VerifiedChunk>, DtaError>> {
-        let (question, one_has_sent) = (&self.question, &watch::Sender::new(false));
+        let question = &self.question;
+        let one_has_sent = &watch::Sender::new(false);
         let can_do_without = |name: &str| {
             let well = question
                 .asked
@@ -337,7 +340,8 @@ fn combine_permits(
             return Ok(combined);
         };
 
-        let (identity, day) = (first.identity, first.day);
+        let identity = first.identity;
+        let day = first.day;
         let together = row
             .iter()
             .all(|permit| (permit.identity, permit.day) == (identity, day));

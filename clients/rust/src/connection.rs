@@ -138,7 +138,8 @@ impl Connection {
             *shared = None;
         }
 
-        let (sender, silence) = (self.connect().await?, Silence::default());
+        let sender = self.connect().await?;
+        let silence = Silence::default();
         if let Sender::Http2(sender) = &sender {
             *shared = Some((sender.clone(), silence.clone()));
         }

@@ -98,7 +98,8 @@ async fn first_to_answer<T>(
     attempts: Vec<impl Future<Output = Result<T, DtaError>>>,
     head_start: Duration,
 ) -> Result<T, DtaError> {
-    let (mut waiting, mut running) = (attempts.into_iter(), FuturesUnordered::new());
+    let mut waiting = attempts.into_iter();
+    let mut running = FuturesUnordered::new();
     let mut failure = DtaError::Connect(io::Error::other("the host name resolves to no address"));
 
     loop {

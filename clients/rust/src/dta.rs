@@ -347,10 +347,8 @@ impl Dta {
     /// decrypt, so it asks the D-TA once.
     pub(crate) async fn pins_a_part(&self, by: &By) -> Option<KeyVersion> {
         let ask = || async { self.introduction(by).await.map(|said| said.parts) };
-        let (parts, (key, _)) = (
-            self.parts.get_or_try_init(ask).await.ok()?,
-            self.pins.keys.last_key_value()?,
-        );
+        let parts = self.parts.get_or_try_init(ask).await.ok()?;
+        let (key, _) = self.pins.keys.last_key_value()?;
         parts.iter().any(|part| part.key == *key).then_some(*key)
     }
 

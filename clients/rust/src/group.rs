@@ -35,7 +35,8 @@ impl Group {
         dtas: &[DtaPins],
         numbers: &[Option<u8>],
     ) -> Result<Self, ConfigError> {
-        let (mut members, mut suite) = (Vec::new(), None);
+        let mut members = Vec::new();
+        let mut suite = None;
         for (dta, number) in dtas.iter().zip(numbers) {
             let refuse =
                 |key, reason: &str| ConfigError::value(format!("dta {}: {key}", dta.name), reason);

@@ -190,12 +190,12 @@ where
             }
 
             *lane = Lane::Running;
-            let (dta, errand, sender) = (Arc::clone(&member.dta), self.errand, self.sender.clone());
-            let (call, begun, counted) = (
-                (self.call)(member.clone()),
-                Instant::now(),
-                Counted::begin(&dta),
-            );
+            let dta = Arc::clone(&member.dta);
+            let errand = self.errand;
+            let sender = self.sender.clone();
+            let call = (self.call)(member.clone());
+            let begun = Instant::now();
+            let counted = Counted::begin(&dta);
 
             tokio::spawn(async move {
                 let mut call = pin!(call);
@@ -322,7 +322,8 @@ where
     pub(crate) async fn first(mut self) -> Result<Vec<(&'a Dta, T)>, ClientError> {
         self.reach_threshold().await?;
 
-        let (group, mut numbers) = (self.group, Vec::new());
+        let group = self.group;
+        let mut numbers = Vec::new();
         let mut answers = self.answers();
         answers.retain(|(dta, _)| {
             let number = group.number_of(dta.name());

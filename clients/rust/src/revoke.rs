@@ -52,7 +52,8 @@ impl Client {
         from: Option<PermitDate>,
         source: Source<'_>,
     ) -> Result<Vec<Answered<RevocationInfo>>, ClientError> {
-        let (question, identity) = (self.signed(source, Which::Only)?, *identity);
+        let question = self.signed(source, Which::Only)?;
+        let identity = *identity;
         let call = |Asked { dta, by, .. }| async move {
             dta.revoke(&by, &RevokeRequest { identity, from }).await
         };
@@ -61,10 +62,8 @@ impl Client {
             return Ok(question.each(call).await);
         };
 
-        let (mut race, begun) = (
-            Race::start(group, &question, Errand::Other, call),
-            Instant::now(),
-        );
+        let mut race = Race::start(group, &question, Errand::Other, call);
+        let begun = Instant::now();
         race.ask_everyone();
         while group
             .in_force_by(|dta| Some(race.answer_of(dta)?.effective_from))

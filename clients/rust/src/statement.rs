@@ -197,7 +197,8 @@ impl Client {
         let read = async {
             let page = dta.log_page(by, PageQuery { from, to }).await?;
 
-            let (mut requests, mut news) = (Vec::new(), Vec::new());
+            let mut requests = Vec::new();
+            let mut news = Vec::new();
             for entry in page.entries {
                 match REQUESTS.iter().find(|(event, ..)| *event == entry.event) {
                     Some((_, path, _)) => {
@@ -239,7 +240,8 @@ impl Client {
         let search = async {
             let first = look_at(0).await?;
             let is_late = |found: Option<Timestamp>| found.is_some_and(|found| found >= time);
-            let (mut low, mut high) = (0, if is_late(first.time) { 0 } else { first.size });
+            let mut low = 0;
+            let mut high = if is_late(first.time) { 0 } else { first.size };
             while low < high {
                 let middle = low + (high - low) / 2;
                 match is_late(look_at(middle).await?.time) {

@@ -89,13 +89,12 @@ impl<'a> Question<'a> {
             return Survey::of_answers(None, self.each(call).await);
         };
 
-        let (mut race, begun) = (
-            Race::start(group, self, Errand::Other, call),
-            Instant::now(),
-        );
+        let mut race = Race::start(group, self, Errand::Other, call);
+        let begun = Instant::now();
         race.ask_everyone();
 
-        let (patience, mut since) = (self.patience(), None);
+        let patience = self.patience();
+        let mut since = None;
         loop {
             let offers = self
                 .asked
@@ -229,10 +228,8 @@ impl<'a> Survey<'a> {
     /// Why this member does not serve these needs, as a sentence that names it. `None` if it does.
     pub fn hindrance(&self, offer: &Offer, needs: &[Role]) -> Option<String> {
         let falls_short = || {
-            let (own, all) = (
-                offer.customer.limits,
-                self.limits().filter(|_| needs.contains(&Role::Permit))?,
-            );
+            let own = offer.customer.limits;
+            let all = self.limits().filter(|_| needs.contains(&Role::Permit))?;
             if own.permit_days < all.permit_days {
                 return Some(format!(
                     "has a permit window of {}, and the group of {}",

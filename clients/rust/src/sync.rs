@@ -55,7 +55,8 @@ impl Client {
             synced: Synced::default(),
         };
 
-        let (mut coming, mut members) = (pin!(question.lists().map(member)), Vec::new());
+        let mut coming = pin!(question.lists().map(member));
+        let mut members = Vec::new();
         while !question.are_t_parties(members.iter().filter_map(Member::name_if_listed))
             && let Some(member) = coming.next().await
         {
@@ -112,7 +113,8 @@ async fn level(members: &mut [Member<'_>], most: usize) {
         )
     });
 
-    let (mut passed_on, mut held_back) = (Days::new(), Days::new());
+    let mut passed_on = Days::new();
+    let mut held_back = Days::new();
     for Member { list, synced, .. } in members.iter_mut() {
         let Ok(list) = list else { continue };
         let new = list
@@ -148,7 +150,8 @@ impl Member<'_> {
     async fn catch_up(&mut self, passed_on: &Days, held_back: &Days) {
         let Ok(list) = &self.list else { return };
         let today = PermitDate::from_unix_seconds(unix_seconds());
-        let (before, due) = (days(list), lacking(list, passed_on, today));
+        let before = days(list);
+        let due = lacking(list, passed_on, today);
         if !due.is_empty() {
             self.list = send(self.asked, &due).await;
         }

@@ -26,10 +26,8 @@ const BUFFER: usize = 32 << 10;
 
 #[tokio::main]
 async fn main() {
-    let (directory, master) = (
-        tempfile::tempdir().unwrap(),
-        MasterSecret::random().unwrap(),
-    );
+    let directory = tempfile::tempdir().unwrap();
+    let master = MasterSecret::random().unwrap();
     let sink = serve(async |mut stream| {
         let mut buffer = vec![0; 1 << 16];
         while stream
@@ -76,7 +74,8 @@ async fn main() {
         });
         println!("{what:<24}{ours:>8.0}{plain:>14.0}{:>7.2}", ours / plain);
     }
-    let (mut stream, mut metrics) = (TcpStream::connect(monitor).await.unwrap(), String::new());
+    let mut stream = TcpStream::connect(monitor).await.unwrap();
+    let mut metrics = String::new();
     stream
         .write_all(b"GET /metrics HTTP/1.1\r\n\r\n")
         .await
@@ -91,10 +90,8 @@ async fn main() {
 }
 
 async fn send(way: SocketAddr, mebibytes: usize) {
-    let (mut stream, block) = (
-        TcpStream::connect(way).await.unwrap(),
-        vec![7; mebibytes.min(1) << 20],
-    );
+    let mut stream = TcpStream::connect(way).await.unwrap();
+    let block = vec![7; mebibytes.min(1) << 20];
     for _ in 0..mebibytes {
         stream.write_all(&block).await.unwrap();
     }
@@ -138,11 +135,9 @@ async fn tunnel(
     to: SocketAddr,
     monitor: SocketAddr,
 ) -> SocketAddr {
-    let (name, key, day) = (
-        side.parse::<Name>().unwrap(),
-        SigningKey::generate(Algorithm::Ed25519).unwrap(),
-        today() + 1,
-    );
+    let name = side.parse::<Name>().unwrap();
+    let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
+    let day = today() + 1;
     let identity = name.identity(key.verifying_key());
     let share = master.client_share(&IdentityPoint::hash(SUITE, &identity));
     let point = mpin::pass::Pass::new(
@@ -155,10 +150,8 @@ async fn tunnel(
         last_day: PermitDate::from_day_number(day).unwrap(),
         point,
     };
-    let (listen, public) = (
-        free_address(),
-        hex::encode(*master.server_share().to_compressed()),
-    );
+    let listen = free_address();
+    let public = hex::encode(*master.server_share().to_compressed());
     let config = format!(
         "listen = '{listen}'\nto = '{to}'\ntls = '{side}'\nallow = ['listen', 'to']\npublic = '{public}'\n\
          key = '{side}.key'\npass = '{side}.pass'\nmonitor_listen = '{monitor}'"
@@ -184,10 +177,8 @@ async fn plain_rustls(to: SocketAddr) -> SocketAddr {
     let new_key = || rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let mut ca = rcgen::CertificateParams::default();
     ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let (ca, key) = (
-        rcgen::CertifiedIssuer::self_signed(ca, new_key()).unwrap(),
-        new_key(),
-    );
+    let ca = rcgen::CertifiedIssuer::self_signed(ca, new_key()).unwrap();
+    let key = new_key();
     let chain = vec![
         rcgen::CertificateParams::new(["peer".to_owned()])
             .unwrap()
@@ -196,10 +187,8 @@ async fn plain_rustls(to: SocketAddr) -> SocketAddr {
             .der()
             .clone(),
     ];
-    let (key, mut roots) = (
-        rustls::pki_types::PrivateKeyDer::from(key),
-        RootCertStore::empty(),
-    );
+    let key = rustls::pki_types::PrivateKeyDer::from(key);
+    let mut roots = RootCertStore::empty();
     roots.add(ca.der().clone()).unwrap();
 
     let clients = WebPkiClientVerifier::builder(Arc::new(roots.clone()))

@@ -156,8 +156,10 @@ impl Judge {
     }
 
     pub(crate) fn check_pass(&self, claim: &Claim, today: u32) -> Result<(), Refusal> {
-        let (pass, identity) = (&claim.pass, claim.identity());
-        let (name, last_day) = (pass.name.clone(), pass.last_day);
+        let pass = &claim.pass;
+        let identity = claim.identity();
+        let name = pass.name.clone();
+        let last_day = pass.last_day;
         match last_day.day_number().checked_sub(today) {
             None => return Err(Refusal::Expired(name, last_day)),
             Some(ahead) if ahead > MOST_DAYS_AHEAD => return Err(Refusal::TooLong(name, last_day)),
@@ -191,7 +193,8 @@ impl Judge {
 
     /// Resolves when an admitted peer has left `allow` or entered `deny`, or the last pass that it has shown has ended.
     pub(crate) async fn dismissal(&self, claim: &Claim) -> Refusal {
-        let (mut changes, Pass { name, last_day, .. }) = (self.peers.subscribe(), &claim.pass);
+        let mut changes = self.peers.subscribe();
+        let Pass { name, last_day, .. } = &claim.pass;
         loop {
             if let Err(refusal) = self.check_name(claim) {
                 return refusal;
@@ -209,7 +212,8 @@ impl Judge {
     }
 
     fn check_name(&self, Claim { pass, key }: &Claim) -> Result<(), Refusal> {
-        let (peers, name) = (self.peers.borrow(), &pass.name);
+        let peers = self.peers.borrow();
+        let name = &pass.name;
         if peers.deny.iter().any(|denied| denied.covers(name, key)) {
             return Err(Refusal::Denied(name.clone()));
         }

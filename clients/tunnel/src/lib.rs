@@ -75,7 +75,8 @@ pub fn run(file: PathBuf) -> Result {
 /// Runs the tunnel, and returns only if it cannot start. `hangup` makes it read `file` and its pass again.
 pub async fn serve(file: &Path, hangup: &Notify) -> Result {
     let (file, config) = ConfigFile::<Config>::open(file.to_owned())?;
-    let (listen, most) = (config.listen, config.max_connections.get());
+    let listen = config.listen;
+    let most = config.max_connections.get();
     let judge = Arc::new(Judge::new(config.public_key()?, config.peers()));
 
     let last_pass = LastPass::of(file.path());

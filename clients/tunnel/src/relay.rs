@@ -124,7 +124,8 @@ impl Tunnel {
     pub(crate) async fn accept(self: &Arc<Self>, mut listeners: Listeners) {
         let mut opening = VecDeque::<AbortHandle>::new();
         loop {
-            let ((stream, from), tunnel) = (listeners.accept().await, Arc::clone(self));
+            let (stream, from) = listeners.accept().await;
+            let tunnel = Arc::clone(self);
             tune(&stream);
 
             if self.config.tls == Side::To {
@@ -202,7 +203,8 @@ impl Tunnel {
     ) -> Result<(), Trouble> {
         self.meters.carried.with_label_values::<&str>(&[]).inc();
         // The program behind `plain` sees only `via`, so this line alone ties its log to a peer.
-        let (key, via) = (peer.key.keyid(), plain.0.local_addr()?);
+        let key = peer.key.keyid();
+        let via = plain.0.local_addr()?;
         tracing::info!(peer = %peer.pass.name, key, %from, %via, "carrying a connection");
 
         tokio::select! {
@@ -220,7 +222,8 @@ impl Tunnel {
     }
 
     async fn dial(&self, protocol: &[u8]) -> Result<TlsStream<TcpStream>, Trouble> {
-        let (stream, own) = (self.connect().await?, self.own());
+        let stream = self.connect().await?;
+        let own = self.own();
         // rustls needs a server name, which the verifier ignores.
         let name = ServerName::from(stream.peer_addr()?.ip());
         Ok(in_time(

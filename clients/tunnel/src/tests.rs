@@ -52,7 +52,9 @@ fn judge_of(master: &MasterSecret) -> Arc<Judge> {
 
 #[test]
 fn a_pass_is_for_one_name_key_day_and_master_key() {
-    let (master, key, day) = (MasterSecret::random().unwrap(), new_key(), 20_000);
+    let master = MasterSecret::random().unwrap();
+    let key = new_key();
+    let day = 20_000;
     let judge = judge_of(&master);
     let verdict = |pass: &Pass, key: &SigningKey, today| {
         let claim = Claim::of(&self_signed(pass, key).unwrap().0).unwrap();
@@ -122,8 +124,10 @@ fn a_pass_is_for_one_name_key_day_and_master_key() {
 
 #[test]
 fn deny_takes_names_and_keyids_and_nothing_that_only_looks_like_a_key() {
-    let (key, other) = (new_key(), new_key());
-    let (key, other) = (key.verifying_key(), other.verifying_key());
+    let key = new_key();
+    let other = new_key();
+    let key = key.verifying_key();
+    let other = other.verifying_key();
     let denied = |text: &str| Denied::try_from(text.to_owned());
     let covers =
         |text: &str, name: &str, key| denied(text).unwrap().covers(&name.parse().unwrap(), key);
@@ -180,11 +184,10 @@ fn only_whole_passes_are_read() {
 
 #[tokio::test]
 async fn a_copied_certificate_is_of_no_use_without_its_key_and_no_session_is_resumed() {
-    let (master, key) = (MasterSecret::random().unwrap(), new_key());
-    let (judge, pass) = (
-        judge_of(&master),
-        pass_of(&master, "broker", &key, today() + 1),
-    );
+    let master = MasterSecret::random().unwrap();
+    let key = new_key();
+    let judge = judge_of(&master);
+    let pass = pass_of(&master, "broker", &key, today() + 1);
     let own = Own::new(pass.clone(), &key, &judge).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let connector = |signer: &SigningKey| {

@@ -91,7 +91,9 @@ fn main() {
 /// Measures the maximum throughput in entries per second, with `UNDER_WAY` appends in flight.
 fn hardest(runtime: &Runtime, log: &Arc<Log>, disk: &mut Disk) -> f64 {
     let limit = disk.batches(UNDER_WAY, 500);
-    let (cpu, before, began) = (cpu_seconds(), log.statistics(), Instant::now());
+    let cpu = cpu_seconds();
+    let before = log.statistics();
+    let began = Instant::now();
     runtime.block_on(async {
         let mut requests = JoinSet::new();
         for _ in 0..UNDER_WAY {
@@ -104,7 +106,8 @@ fn hardest(runtime: &Runtime, log: &Arc<Log>, disk: &mut Disk) -> f64 {
         }
         requests.join_all().await;
     });
-    let (after, took) = (log.statistics(), began.elapsed().as_secs_f64());
+    let after = log.statistics();
+    let took = began.elapsed().as_secs_f64();
     let count = (after.entries - before.entries) as f64;
     println!(
         "durable entries        {:>8.0} /s with {UNDER_WAY} under way; the disk alone, batches of {UNDER_WAY}: {limit:.0} /s",
@@ -121,9 +124,12 @@ fn hardest(runtime: &Runtime, log: &Arc<Log>, disk: &mut Disk) -> f64 {
 
 /// Measures latency at this rate. Returns the fraction of processor time that other machines stole meanwhile.
 fn at_rate(runtime: &Runtime, log: &Log, disk: &mut Disk, rate: f64, name: &str) -> f64 {
-    let (mut syncs, mut disk_waits) = (Figures::default(), Figures::default());
-    let (mut waits, mut late) = (Figures::default(), Figures::default());
-    let (began, stolen) = (Instant::now(), stolen_seconds());
+    let mut syncs = Figures::default();
+    let mut disk_waits = Figures::default();
+    let mut waits = Figures::default();
+    let mut late = Figures::default();
+    let began = Instant::now();
+    let stolen = stolen_seconds();
     for _ in 0..TURNS {
         let window = disk.open_load(rate);
         syncs.add(window.0);
@@ -141,7 +147,8 @@ fn at_rate(runtime: &Runtime, log: &Log, disk: &mut Disk, rate: f64, name: &str)
         ("wait for the disk alone", &disk_waits),
         ("wait for the log", &waits),
     ] {
-        let (median, p99) = (figures.usual(0.5), figures.usual(0.99));
+        let median = figures.usual(0.5);
+        let p99 = figures.usual(0.99);
         println!("  {what:<40} median {median:.3} ms, p99 {p99:.3} ms");
     }
     println!(
@@ -289,7 +296,8 @@ impl Disk {
 
     /// Writes records at this rate for one window. Returns how long each sync took and how long each record waited.
     fn open_load(&mut self, rate: f64) -> (Vec<Duration>, Vec<Duration>) {
-        let (mut syncs, mut waits) = (Vec::new(), Vec::new());
+        let mut syncs = Vec::new();
+        let mut waits = Vec::new();
         let schedule = Schedule::new(rate);
         let mut came: Vec<Instant> = Vec::new();
         let mut next = 0;

@@ -69,7 +69,8 @@ fn reading(directory: &Path, entries: u64) {
     let rounds = if entries > 2_000_000 { 1 } else { 3 };
     let alone = seconds(rounds, || {
         let mut file = File::open(directory.join("journal")).unwrap();
-        let (mut hash, mut buffer) = (Context::new(&SHA256), vec![0; 1 << 20]);
+        let mut hash = Context::new(&SHA256);
+        let mut buffer = vec![0; 1 << 20];
         loop {
             match file.read(&mut buffer).unwrap() {
                 0 => break,

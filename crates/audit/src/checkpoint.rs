@@ -108,7 +108,8 @@ pub fn unchecked_head(note: &str) -> Option<TreeHead> {
 
 fn parse_body(text: &str) -> Option<TreeHead> {
     let mut lines = text.lines().skip(1);
-    let (size, root) = (lines.next()?, lines.next()?);
+    let size = lines.next()?;
+    let root = lines.next()?;
     let head = TreeHead {
         size: size.parse().ok()?,
         root: Hash::from(<[u8; 32]>::try_from(BASE64.decode(root).ok()?).ok()?),

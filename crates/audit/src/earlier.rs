@@ -43,7 +43,8 @@ pub(crate) fn visit_earlier(
 ) -> Result<(), OpenError> {
     let mut shards = shards::find(directory, &[]).map_err(OpenError::at)?;
     let open = shards.len() - 1;
-    let (path, before) = (shards[open].path(), shards[open].before.clone());
+    let path = shards[open].path();
+    let before = shards[open].before.clone();
 
     let mut from = open;
     loop {
@@ -156,7 +157,8 @@ fn heads_from_tiles(
         return Ok(Vec::new());
     }
 
-    let (mut tree, mut heads) = (Tree::default(), Vec::new());
+    let mut tree = Tree::default();
+    let mut heads = Vec::new();
     let mut tiles = TileReader::new(directory, before.size());
     tiles.check(before).map_err(OpenError::Tiles)?;
 

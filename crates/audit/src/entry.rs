@@ -169,7 +169,9 @@ impl Draft {
     pub(crate) fn of(event: &Event) -> Result<Self, NotRepresentable> {
         let text = issuance::write(event).map_or_else(|| write_any(event), Ok)?;
 
-        let (mut index, mut time, mut takes_wall) = (0..0, 0..0, true);
+        let mut index = 0..0;
+        let mut time = 0..0;
+        let mut takes_wall = true;
         canonical::check_and_see(&text, |key, at| match key {
             "index" => index = at,
             "time" => time = at,

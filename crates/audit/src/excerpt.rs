@@ -74,8 +74,10 @@ impl Excerpt<'_> {
         mut visit: impl FnMut(&Entry<'_>) -> ControlFlow<()>,
     ) -> Result<Read, TileError> {
         let head = self.checkpoint.head();
-        let (mut next, end) = (range.start, range.end.min(head.size));
-        let (mut shapes, mut bytes_read) = (Shapes::default(), 0);
+        let mut next = range.start;
+        let end = range.end.min(head.size);
+        let mut shapes = Shapes::default();
+        let mut bytes_read = 0;
 
         while next < end && bytes_read < most_bytes {
             let (path, bundle) = match self.tiles.bundle(next) {
@@ -88,7 +90,8 @@ impl Excerpt<'_> {
             bytes_read += bundle.len();
 
             // One leaf's proof is built from all the other hashes in its tile, so it authenticates them too.
-            let (leaf, first) = (self.tiles.leaf(next)?, next / WIDTH * WIDTH);
+            let leaf = self.tiles.leaf(next)?;
+            let first = next / WIDTH * WIDTH;
             let proof = merkle::inclusion(&mut self.tiles, next, head.size)?;
             if merkle::root_of_inclusion(leaf, next, head.size, &proof) != Some(head.root) {
                 return Err(self.differs());

@@ -63,11 +63,10 @@ pub fn read_if_there(path: &Path) -> io::Result<Option<String>> {
 
 /// Whether one file is a prefix of another.
 pub fn is_beginning(part: File, whole: &Path) -> io::Result<bool> {
-    let (mut part, mut whole) = (
-        BufReader::new(part),
-        BufReader::new(raw::open_regular(whole)?),
-    );
-    let (mut one, mut other) = (vec![0; 1 << 16], vec![0; 1 << 16]);
+    let mut part = BufReader::new(part);
+    let mut whole = BufReader::new(raw::open_regular(whole)?);
+    let mut one = vec![0; 1 << 16];
+    let mut other = vec![0; 1 << 16];
 
     loop {
         let count = part.read(&mut one)?;

@@ -67,7 +67,8 @@ impl Log {
             return Ok(());
         };
 
-        let (path, size) = (PathBuf::from("the checkpoint on the HSM"), kept.size);
+        let path = PathBuf::from("the checkpoint on the HSM");
+        let size = kept.size;
         let found = self.tree_head().size;
         if size > found {
             return Err(OpenError::Shorter {
@@ -135,7 +136,8 @@ impl Log {
     /// The head of the tree over the first `size` entries, or over all if the journal ends earlier.
     fn head_at(&self, size: u64) -> Result<TreeHead, OpenError> {
         let shard = Shard::open(&self.directory).map_err(OpenError::at)?;
-        let (path, mut tree) = (shard.path(), shard.before.clone());
+        let path = shard.path();
+        let mut tree = shard.before.clone();
         if let Some(head) = earlier_heads(&self.directory, &tree, &[size])?.pop() {
             return Ok(head);
         }

@@ -78,6 +78,7 @@ pub(crate) fn take_lock(journal: &File) -> io::Result<()> {
 
 /// Whether this file is the one at `path`.
 fn is_at(file: &File, path: &Path) -> io::Result<bool> {
-    let (one, other) = (file.metadata()?, std::fs::metadata(path)?);
+    let one = file.metadata()?;
+    let other = std::fs::metadata(path)?;
     Ok((one.dev(), one.ino()) == (other.dev(), other.ino()))
 }

@@ -638,7 +638,8 @@ impl Log {
     /// Whether the shard is due to be closed, according to [`Options::shards`](crate::Options::shards).
     pub fn rotation_due(&self) -> bool {
         let committed = self.shared.committed();
-        let (first, bytes) = (committed.shard_began, committed.length);
+        let first = committed.shard_began;
+        let bytes = committed.length;
         drop(committed);
 
         // Use the wall clock, because the log's time may be frozen in a future month.

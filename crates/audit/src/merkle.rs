@@ -7,7 +7,8 @@ use crate::{Hash, TreeHead};
 /// The hashes that lead from the leaf of entry `index` to the root over `size` entries, from the leaf up.
 pub fn inclusion(tiles: &mut TileReader, index: u64, size: u64) -> Result<Vec<Hash>, TileError> {
     let mut proof = Vec::new();
-    let (mut from, mut to) = (0, size);
+    let mut from = 0;
+    let mut to = size;
     while to - from > 1 {
         let middle = from + split(to - from);
         let sibling = if index < middle {
@@ -33,7 +34,8 @@ pub fn consistency(tiles: &mut TileReader, old: u64, new: u64) -> Result<Vec<Has
         return Ok(proof);
     }
 
-    let (mut from, mut to) = (0, new);
+    let mut from = 0;
+    let mut to = new;
     // The verifier already knows the old root, as long as nothing was cut off on the left.
     while old != to {
         let middle = from + split(to - from);
@@ -62,7 +64,9 @@ pub fn root_of_inclusion(leaf: [u8; 32], index: u64, size: u64, proof: &[Hash]) 
         return None;
     }
 
-    let (mut at, mut last, mut root) = (index, size - 1, leaf);
+    let mut at = index;
+    let mut last = size - 1;
+    let mut root = leaf;
     for Hash { 0: sibling } in proof {
         if last == 0 {
             return None;
@@ -96,10 +100,12 @@ pub fn is_consistent(old: TreeHead, new: TreeHead, proof: &[Hash]) -> bool {
         return false;
     };
 
-    let (mut at, mut last) = (old.size - 1, new.size - 1);
+    let mut at = old.size - 1;
+    let mut last = new.size - 1;
     let below = at.trailing_ones();
     (at, last) = (at >> below, last >> below);
-    let (mut old_root, mut new_root) = (*first, *first);
+    let mut old_root = *first;
+    let mut new_root = *first;
     for Hash { 0: hash } in hashes {
         if last == 0 {
             return false;

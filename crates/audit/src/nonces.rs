@@ -81,7 +81,8 @@ impl Log {
             .into_iter()
             .rev()
         {
-            let (path, began) = (shard.path(), shard.first_time().map_err(OpenError::at)?);
+            let path = shard.path();
+            let began = shard.first_time().map_err(OpenError::at)?;
             let mut reader = shard.read().map_err(OpenError::at)?;
             while let Step::Entry(entry) = reader.step().map_err(OpenError::read(&path))? {
                 if let Some(nonce) = entry.nonce_since(since) {

@@ -22,7 +22,8 @@ pub fn parts(note: &str) -> Result<(&str, Vec<SignatureLine<'_>>), NoteError> {
     }
 
     let blank = note.rfind("\n\n").ok_or(NoteError::Form)?;
-    let (text, signatures) = (&note[..=blank], &note[blank + 2..]);
+    let text = &note[..=blank];
+    let signatures = &note[blank + 2..];
     let lines = signatures.strip_suffix('\n').ok_or(NoteError::Form)?;
     let lines = lines.split('\n').map(parse_signature);
     let signatures: Option<Vec<_>> = lines.collect();

@@ -93,7 +93,8 @@ impl Log {
             .create(directory)
             .map_err(OpenError::io(directory))?;
 
-        let (journal, checkpoint) = (directory.join(JOURNAL), directory.join(CHECKPOINT));
+        let journal = directory.join(JOURNAL);
+        let checkpoint = directory.join(CHECKPOINT);
         for path in [&journal, &checkpoint] {
             if path.try_exists().map_err(OpenError::io(path))? {
                 return Err(OpenError::Exists {
@@ -271,7 +272,8 @@ impl Found {
             .collect();
         let mut tree = reader.before().clone();
         let mut heads = earlier_heads(directory, &tree, &sizes)?;
-        let (mut carried, mut restored) = (Carried::default(), None);
+        let mut carried = Carried::default();
+        let mut restored = None;
 
         // The first entry of a later shard counts as signed, because [`check_opening`] checks it against the previous
         // shard.
@@ -281,8 +283,10 @@ impl Found {
         };
         let weights = outline.weights(signed);
 
-        let (mut story, shard) = (Story::default(), tree.size());
-        let (mut previous, mut last_wall) = (reader.last_time(), reader.last_time());
+        let mut story = Story::default();
+        let shard = tree.size();
+        let mut previous = reader.last_time();
+        let mut last_wall = reader.last_time();
         let mut note_head = |tree: &Tree| {
             if sizes.contains(&tree.size()) {
                 heads.push(tree.head());
@@ -328,7 +332,9 @@ impl Found {
         })?;
 
         let reader = entries.journal();
-        let (good, length, last) = (reader.offset(), reader.length(), reader.last_time());
+        let good = reader.offset();
+        let length = reader.length();
+        let last = reader.last_time();
         Ok(Self {
             tree,
             heads,
@@ -616,7 +622,9 @@ fn check_opening(directory: &Path, key: &VerifierKey, signed: u64) -> Result<(),
     if open.first == 0 || signed > open.first {
         return Ok(());
     }
-    let (path, first, before) = (open.path(), open.first, open.before.clone());
+    let path = open.path();
+    let first = open.first;
+    let before = open.before.clone();
     let made_up = || OpenError::UnsignedShard { index: first };
 
     let mut reader = open.read().map_err(OpenError::at)?;
@@ -644,7 +652,8 @@ fn carried_on(
     closed: Shard,
     closing: &Checkpoint,
 ) -> Result<Option<(Event, Timestamp)>, OpenError> {
-    let (mut tree, mut carried) = (closed.before.clone(), Carried::default());
+    let mut tree = closed.before.clone();
+    let mut carried = Carried::default();
     let weights = Shard::open(&closed.directory)
         .and_then(Shard::outline)
         .map_err(OpenError::at)?

@@ -255,7 +255,8 @@ where
         }
 
         end.unwrap_or(Ok(())).map_err(E::unreadable)?;
-        let (index, offset) = (reader.journal().index(), reader.journal().offset());
+        let index = reader.journal().index();
+        let offset = reader.journal().offset();
         self.go_on(index, offset, reader)
     }
 

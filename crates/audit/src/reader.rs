@@ -258,7 +258,8 @@ impl JournalReader {
             };
         }
 
-        let (index, offset) = (self.index, self.offset);
+        let index = self.index;
+        let offset = self.offset;
         // The checksum matched, so any fault from here on was written that way and is not a torn tail.
         let head = match check_entry(&self.entry, index, self.last, &mut self.shapes) {
             Ok(head) => head,

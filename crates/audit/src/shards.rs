@@ -139,7 +139,8 @@ pub fn find(directory: &Path, elsewhere: &[PathBuf]) -> Result<Vec<Shard>, PathE
     for folder in elsewhere {
         let shard = Shard::open(folder)?;
         if shard.origin != journal.origin {
-            let (found, expected) = (shard.origin.clone(), journal.origin.clone());
+            let found = shard.origin.clone();
+            let expected = journal.origin.clone();
             return Err((shard.path(), ReadError::OtherOrigin { found, expected }));
         }
         if shard.first >= journal.first {
@@ -245,7 +246,8 @@ impl LogReader {
 
     /// Continues with the journals in `found` that follow the finished one.
     pub fn go_on_with(&mut self, found: Vec<Shard>) {
-        let (first, next) = (self.current.before().size(), self.current.index());
+        let first = self.current.before().size();
+        let next = self.current.index();
         // An empty journal would be its own successor.
         if next == first || !found.iter().any(|shard| shard.first == next) {
             return;
@@ -307,7 +309,8 @@ impl LogReader {
     /// Reads and checks the next entry.
     pub fn step(&mut self) -> Result<Step<'_>, PathError> {
         self.next_journal()?;
-        let (path, is_last) = (&self.path, self.rest.is_empty());
+        let path = &self.path;
+        let is_last = self.rest.is_empty();
         match self.current.step() {
             // Only the journal that is being written can have a torn end.
             Ok(Step::Torn(bad)) if !is_last => Err((path.clone(), bad.into())),

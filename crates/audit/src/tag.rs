@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_log_key_is_random_and_never_printed() {
-        let (one, other) = (LogKey::random().unwrap(), LogKey::random().unwrap());
+        let one = LogKey::random().unwrap();
+        let other = LogKey::random().unwrap();
         assert_ne!(*one.to_bytes(), *other.to_bytes());
         assert_eq!(format!("{one:?}"), "LogKey(..)");
     }

@@ -132,7 +132,8 @@ impl TileReader {
 
     /// The root of the perfect subtree over `2^height` entries that begins with entry `index * 2^height`.
     fn node(&mut self, height: u32, index: u64) -> Result<[u8; 32], TileError> {
-        let (level, above) = (height / 8, height % 8);
+        let level = height / 8;
+        let above = height % 8;
         let first = index << above;
         let tile = self.tile(Content::Hashes(level as u8), first / WIDTH);
         let from = (first % WIDTH) as usize;

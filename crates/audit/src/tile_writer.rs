@@ -82,7 +82,8 @@ impl TileWriter {
 
     /// Adds the next entry and writes the tiles that it completes. Do not use the writer after an error.
     pub fn push(&mut self, entry: &[u8]) -> io::Result<()> {
-        let (index, mut hash) = (self.size, leaf_hash(entry));
+        let index = self.size;
+        let mut hash = leaf_hash(entry);
         self.push_to_bundle(entry);
         self.size += 1;
         if self.size.is_multiple_of(WIDTH) {
@@ -123,7 +124,8 @@ impl TileWriter {
     /// Removes the partial bundles that this one supersedes, because one per checkpoint would fill the disk. Keeps the
     /// previous one, which somebody may be reading.
     fn remove_old_bundles(&self, size: u64) -> io::Result<()> {
-        let (index, width) = (size / WIDTH, size % WIDTH);
+        let index = size / WIDTH;
+        let width = size % WIDTH;
         let full = Tile {
             content: Content::Entries,
             index,
@@ -142,9 +144,11 @@ impl TileWriter {
 
     /// Writes the partial tiles for a checkpoint of `size` entries. A tile that is full by now needs none.
     pub fn write_partials(&mut self, size: u64) -> io::Result<()> {
-        let (mut hashes, mut known) = (size, self.size);
+        let mut hashes = size;
+        let mut known = self.size;
         for level in 0..self.levels.len() {
-            let (index, width) = (hashes / WIDTH, hashes % WIDTH);
+            let index = hashes / WIDTH;
+            let width = hashes % WIDTH;
             (hashes, known) = (index, known / WIDTH);
             if width == 0 || index < known {
                 continue;

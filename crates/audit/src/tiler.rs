@@ -325,7 +325,8 @@ fn has_tiles(directory: &Path, from: u64, to: u64) -> bool {
         })
     };
 
-    let (mut first, mut end) = (from / WIDTH, to / WIDTH);
+    let mut first = from / WIDTH;
+    let mut end = to / WIDTH;
     if !(first..end).all(|index| there(Content::Entries, index)) {
         return false;
     }

@@ -43,7 +43,8 @@ pub struct Outline {
 impl Outline {
     /// Reads records until `fill` has no more. Checks only their framing.
     pub fn read<E>(mut fill: impl FnMut(&mut Block) -> Result<(), E>) -> Result<Self, E> {
-        let (mut outline, mut block) = (Self::default(), Block::default());
+        let mut outline = Self::default();
+        let mut block = Block::default();
         loop {
             fill(&mut block)?;
             if block.end == 0 {
@@ -54,7 +55,8 @@ impl Outline {
     }
 
     fn take(&mut self, block: &Block) {
-        let (mut records, mut index) = (&block.bytes[..block.end], block.first);
+        let mut records = &block.bytes[..block.end];
+        let mut index = block.first;
         while let Some((head, rest)) = records.split_first_chunk::<RECORD_HEAD>() {
             // The lengths were checked when the block was filled.
             let Ok(head) = RecordHead::parse(head, u64::MAX) else {
@@ -92,7 +94,8 @@ impl Outline {
 
     /// How far each entry can be trusted, given that checkpoints cover the first `signed`.
     pub fn weights(&self, signed: u64) -> Weights {
-        let (mut end, mut unsigned) = (signed, Vec::new());
+        let mut end = signed;
+        let mut unsigned = Vec::new();
         for (start, first) in self.starts.iter().rev().copied() {
             if start < end && first < start {
                 unsigned.push(first..start);

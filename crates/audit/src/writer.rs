@@ -214,7 +214,8 @@ impl Shared {
         }
 
         queue.waiting.push(pending);
-        let (was_gathering, due) = (queue.more_follow, Instant::now() + patience);
+        let was_gathering = queue.more_follow;
+        let due = Instant::now() + patience;
         (queue.ended, queue.more_follow) = (then == Then::End, then == Then::More);
 
         // The writer sleeps only while there are no entries, or while it gathers.
@@ -653,11 +654,9 @@ impl Writer {
             return;
         };
 
-        let (mut batch, stamp, before) = (
-            self.new_batch(),
-            self.stamp(reading, fault),
-            self.tree.size(),
-        );
+        let mut batch = self.new_batch();
+        let stamp = self.stamp(reading, fault);
+        let before = self.tree.size();
         self.stage(&mut batch, pending, stamp);
         self.write(batch, stamp);
 

@@ -210,14 +210,16 @@ enum Found {
 
 fn compare(shard: &Shard, place: &Path) -> io::Result<Found> {
     for name in [JOURNAL, CHECKPOINT] {
-        let (own, other) = (shard.directory.join(name), place.join(name));
+        let own = shard.directory.join(name);
+        let other = place.join(name);
         let other = match raw::open_regular(&other) {
             Ok(other) => other,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Other),
             Err(error) => return Err(error),
         };
 
-        let (its, theirs) = (fs::metadata(&own)?, other.metadata()?);
+        let its = fs::metadata(&own)?;
+        let theirs = other.metadata()?;
         if (its.dev(), its.ino()) == (theirs.dev(), theirs.ino()) {
             return Ok(Found::Itself);
         }

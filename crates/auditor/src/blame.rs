@@ -60,7 +60,8 @@ fn first_rewritten(
     let begin = shards[0].first;
     let mut journals = LogReader::of(shards).ok()?;
 
-    let (mut tree, mut first) = (Tree::default(), None);
+    let mut tree = Tree::default();
+    let mut first = None;
     while tree.size() < signed.size {
         let index = tree.size();
         let leaf = tiles.leaf(index).ok()?;

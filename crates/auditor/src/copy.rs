@@ -69,7 +69,8 @@ fn copy_tiles(from: &Path, to: &Path) -> Result<(), OpenError> {
 
     for item in fs::read_dir(from).map_err(OpenError::io(from))? {
         let item = item.map_err(OpenError::io(from))?;
-        let (path, copy) = (item.path(), to.join(item.file_name()));
+        let path = item.path();
+        let copy = to.join(item.file_name());
         match item.file_type().map_err(OpenError::io(&path))?.is_dir() {
             true => copy_tiles(&path, &copy)?,
             false if path.extension().is_some_and(|end| end == "new") => {}

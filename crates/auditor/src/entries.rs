@@ -193,7 +193,8 @@ impl SignedEntries {
     /// grown meanwhile.
     pub fn outdated(&self) -> Option<Outdated> {
         let now = Checkpoint::read(&self.directory.join(CHECKPOINT), &self.key).ok()?;
-        let (covers, size) = (now.head().size, self.checkpoint().head().size);
+        let covers = now.head().size;
+        let size = self.checkpoint().head().size;
         (covers < size).then(|| Outdated {
             covers,
             newer: self.signed.0.clone(),
@@ -204,7 +205,9 @@ impl SignedEntries {
     /// How many entries follow those that were read. They may be damaged or forged.
     pub fn unsigned_tail(&self) -> Result<u64, VerifyError> {
         let read = self.entries.reader.journal();
-        let (first, index, offset) = (read.before().size(), read.index(), read.offset());
+        let first = read.before().size();
+        let index = read.index();
+        let offset = read.offset();
 
         let mut shards = shards::find(&self.directory, &self.elsewhere).map_err(VerifyError::at)?;
         shards.retain(|shard| shard.first >= first);
@@ -368,7 +371,8 @@ impl VerifiedEntries {
         let latest = Checkpoint::read(&path, &self.ahead.key);
         let latest = latest.map_err(VerifyError::checkpoint(&path))?;
 
-        let (known, found) = (self.ahead.checkpoint().head(), latest.head());
+        let known = self.ahead.checkpoint().head();
+        let found = latest.head();
         if found.size < known.size || found == known {
             return Ok(());
         }

@@ -196,7 +196,8 @@ impl ConsistencyProof {
     /// When `new` is smaller than `old`, the tiles are missing or do not match `new`, or the checkpoints belong to
     /// different logs.
     pub fn make(directory: &Path, old: &Checkpoint, new: &Checkpoint) -> Result<Self, ProveError> {
-        let (old, head) = (old.head(), new.head());
+        let old = old.head();
+        let head = new.head();
         if old.size > head.size {
             return Err(ProveError::Backwards {
                 old: old.size,
@@ -216,7 +217,8 @@ impl ConsistencyProof {
 
         // Either the log was forked or a tile is wrong. A fork is a serious accusation, so check every leaf first.
         let mut tiles = TileReader::new(directory, head.size);
-        let (mut tree, mut was) = (Tree::default(), Tree::default().head());
+        let mut tree = Tree::default();
+        let mut was = Tree::default().head();
         while tree.size() < head.size {
             tree.push_leaf(tiles.leaf(tree.size())?);
             if tree.size() == old.size {

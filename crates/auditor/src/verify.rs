@@ -260,7 +260,8 @@ impl Reading<'_> {
             state.push(self.key, leaf)
         })?;
 
-        let (size, signed) = (state.size(), self.latest().1.head());
+        let size = state.size();
+        let signed = self.latest().1.head();
         let tiles = state.finish(read.torn, || reader.has_grown());
         let tiles = tiles.map_err(|error| match error {
             VerifyError::Tile(TileError::Wrong { path, other }) if other.end > signed.size => {

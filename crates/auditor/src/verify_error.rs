@@ -284,7 +284,8 @@ impl VerifyError {
 }
 
 fn ends_elsewhere(journal: &Path, found: u64, checkpoint: &Path, signed: u64) -> String {
-    let (journal, checkpoint) = (journal.display(), checkpoint.display());
+    let journal = journal.display();
+    let checkpoint = checkpoint.display();
     match found < signed {
         true => {
             format!(
@@ -301,7 +302,9 @@ fn ends_elsewhere(journal: &Path, found: u64, checkpoint: &Path, signed: u64) ->
 
 /// Describes one entry, or an unknown one within a range.
 fn named(entries: &Range<u64>, offset: u64, journal: &Path) -> String {
-    let (first, last, journal) = (entries.start, entries.end - 1, journal.display());
+    let first = entries.start;
+    let last = entries.end - 1;
+    let journal = journal.display();
     match first == last {
         true => format!("entry {first} at byte {offset} of {journal}"),
         false => format!(

@@ -220,7 +220,8 @@ impl WitnessSecret {
             return Err(WitnessError::ClockBack { last: time, now });
         }
 
-        let (last, head) = (last.head(), new.head());
+        let last = last.head();
+        let head = new.head();
         if head.size < last.size {
             return Err(WitnessError::Smaller {
                 last: last.size,

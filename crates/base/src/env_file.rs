@@ -51,7 +51,8 @@ impl EnvFile {
     pub fn parse(bytes: &[u8]) -> Result<Self, NotText> {
         let text = decode(bytes)?;
         let mut file = Self::default();
-        let (mut rest, mut number) = (text.as_str(), 1);
+        let mut rest = text.as_str();
+        let mut number = 1;
 
         while !rest.is_empty() {
             let (after, warning) = file.take_line(rest);

@@ -69,7 +69,8 @@ impl<const N: usize> FromStr for Hex<N> {
 /// Startup decodes millions of tags. The `hex` crate branches on each digit, and takes several times as long.
 fn decode<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
     const VALUES: [u8; 256] = {
-        let (mut values, mut value) = ([u8::MAX; 256], 0);
+        let mut values = [u8::MAX; 256];
+        let mut value = 0;
         while value < 16 {
             values[b"0123456789abcdef"[value] as usize] = value as u8;
             value += 1;

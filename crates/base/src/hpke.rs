@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn it_opens_with_its_own_key_info_and_aad_only() {
-        let (key, other) = (PrivateKey::derive(&[1; 32]), PrivateKey::derive(&[2; 32]));
+        let key = PrivateKey::derive(&[1; 32]);
+        let other = PrivateKey::derive(&[2; 32]);
         let sealed = seal(&key.public(), b"i", b"text", b"a").expect("a good key");
         let open =
             |key: &PrivateKey, info, aad| key.open(&sealed.enc, info, &sealed.ciphertext, aad);

@@ -193,7 +193,8 @@ mod tests {
 
     #[test]
     fn a_day_on_a_command_line_is_included_at_both_ends() {
-        let (since, until) = (parse_since("2026-11-30"), parse_until("2026-11-30"));
+        let since = parse_since("2026-11-30");
+        let until = parse_until("2026-11-30");
         assert_eq!(since.unwrap().to_string(), "2026-11-30T00:00:00.000Z");
         assert_eq!(until.unwrap().to_string(), "2026-12-01T00:00:00.000Z");
 

@@ -157,7 +157,8 @@ impl Site {
         owner: (&str, Option<&str>),
         mode: u32,
     ) -> Result {
-        let (draft, (uid, gid)) = (Draft::of(path, Privacy::Secret)?, self.ids(owner).unzip());
+        let draft = Draft::of(path, Privacy::Secret)?;
+        let (uid, gid) = self.ids(owner).unzip();
         let written = (draft.file().write_all(content))
             .and_then(|()| fchown(draft.file(), uid, gid))
             .and_then(|()| draft.file().set_permissions(Permissions::from_mode(mode)));
@@ -176,7 +177,8 @@ impl Site {
             return work();
         };
 
-        let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
+        let uid = Uid::from_raw(uid);
+        let gid = Gid::from_raw(gid);
         let copiers = self
             .account(COPIER)
             .unwrap_or_default()

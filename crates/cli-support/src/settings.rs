@@ -77,7 +77,8 @@ impl Site {
     /// Sets or removes keys of `ROLE.toml`, and keeps its comments. Returns whether that has changed the file.
     pub fn change(&self, role: &str, keys: &[(&str, Option<String>)]) -> Result<bool> {
         let file = self.config(role);
-        let (mut document, mut is_changed) = (read(&file)?, false);
+        let mut document = read(&file)?;
+        let mut is_changed = false;
 
         for (key, text) in keys {
             if texts(&document, key).first() != text.as_ref() {
@@ -102,7 +103,8 @@ impl Site {
         given: Option<impl ToString>,
         (role, key): (&str, &str),
     ) -> Result {
-        let (given, in_force) = (given.map(|it| it.to_string()), self.setting(role, key));
+        let given = given.map(|it| it.to_string());
+        let in_force = self.setting(role, key);
         if given.is_none_or(|given| in_force.contains(&given)) {
             return Ok(());
         }

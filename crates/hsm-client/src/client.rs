@@ -167,7 +167,8 @@ impl HsmClient {
         aad: &[u8],
         ciphertext: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, HsmError> {
-        let (label, aad) = (label.parse()?, bounded_aad(aad)?);
+        let label = label.parse()?;
+        let aad = bounded_aad(aad)?;
         self.expect_bytes(&Request::OpenOaep { label, hash, aad }, ciphertext)
     }
 

@@ -74,7 +74,8 @@ impl Fitness {
 
     /// Reports how long the calls took, and how long holders will wait.
     pub fn times(&mut self) {
-        let (signing, opening) = (self.signing.as_secs_f64(), self.opening.as_secs_f64());
+        let signing = self.signing.as_secs_f64();
+        let opening = self.opening.as_secs_f64();
         let what = format!(
             "{:.1} ms to sign, {:.1} ms to seal and open",
             signing * 1e3,

@@ -216,10 +216,8 @@ pub struct OfficerInfo {
 impl OfficerInfo {
     /// Checks that the token accepts a PIN of `length` bytes.
     pub fn check_length(&self, length: usize, whose: &str) -> Result<(), crate::HsmError> {
-        let (shortest, longest) = (
-            self.shortest_pin.unwrap_or(1),
-            self.longest_pin.unwrap_or(usize::MAX),
-        );
+        let shortest = self.shortest_pin.unwrap_or(1);
+        let longest = self.longest_pin.unwrap_or(usize::MAX);
         if (shortest..=longest).contains(&length) {
             return Ok(());
         }

@@ -161,7 +161,8 @@ mod tests {
         let activity = Arc::new(Activity::default());
         assert!(!ended(&activity, LONG, SHORT).await);
         assert!(ended(&activity, SHORT, LONG).await);
-        let (first, second) = (Work::begin(&activity), Work::begin(&activity));
+        let first = Work::begin(&activity);
+        let second = Work::begin(&activity);
         drop(first);
         assert!(!ended(&activity, SHORT, SHORT).await);
         drop(second);

@@ -20,7 +20,8 @@ const POLLING: u8 = 1;
 const WOKEN_WHILE_POLLING: u8 = 2;
 
 pub(super) async fn eagerly<F: Future>(future: F) -> F::Output {
-    let (mut future, relay) = (pin!(future), Arc::<Relay>::default());
+    let mut future = pin!(future);
+    let relay = Arc::<Relay>::default();
     let waker = Waker::from(Arc::clone(&relay));
 
     poll_fn(|context| {
@@ -98,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_future_that_keeps_waking_itself_lets_others_run() {
-        let (mut future, count) = (pin!(eagerly(waking_itself(MOST_POLLS))), Arc::default());
+        let mut future = pin!(eagerly(waking_itself(MOST_POLLS)));
+        let count = Arc::default();
         assert!(!poll(future.as_mut(), &count));
         assert_eq!(count.0.load(SeqCst), 1);
         assert!(poll(future, &count));
@@ -107,7 +109,8 @@ mod tests {
     #[test]
     fn a_later_wake_up_reaches_the_task() {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let (mut future, count) = (pin!(eagerly(receiver)), Arc::default());
+        let mut future = pin!(eagerly(receiver));
+        let count = Arc::default();
         assert!(!poll(future.as_mut(), &count));
         assert_eq!(sender.send(()), Ok(()));
         assert_eq!(count.0.load(SeqCst), 1);

@@ -197,7 +197,8 @@ fn accept(
 }
 
 async fn accept_loop(mut listeners: Listeners, shutdown: Shutdown, current: CurrentSettings<'_>) {
-    let (mut open, refused) = (JoinSet::new(), Seldom::default());
+    let mut open = JoinSet::new();
+    let refused = Seldom::default();
     let unexpected = Fair::new(UNEXPECTED);
 
     loop {

@@ -35,7 +35,8 @@ pub(crate) fn run(arguments: &[String]) -> Result {
     let [place, share, tries, socket, address @ ..] = arguments else {
         return Err(USAGE.into());
     };
-    let (server, tries) = (server(place, share)?, Path::new(tries));
+    let server = server(place, share)?;
+    let tries = Path::new(tries);
     fs::create_dir_all(tries)?;
     let [address] = address else {
         if fs::metadata(socket).is_ok_and(|earlier| earlier.file_type().is_socket()) {

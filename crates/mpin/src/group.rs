@@ -30,7 +30,8 @@ impl<C: Curve> Weight<C> {
 
     /// The Lagrange coefficient at 0 of `number` among `numbers`, which must all differ.
     pub fn of(number: u8, numbers: impl IntoIterator<Item = u8>) -> Self {
-        let (mut above, mut below) = (small::<C>(1), small::<C>(1));
+        let mut above = small::<C>(1);
+        let mut below = small::<C>(1);
         for other in numbers.into_iter().filter(|other| *other != number) {
             let other = small::<C>(other);
             below = C::scalar_mul(&below, &C::scalar_sub(&other, &small::<C>(number)));
@@ -252,7 +253,8 @@ impl<C: Curve> MasterSecret<C> {
 
         // Evaluate the polynomial by Horner's rule.
         let at = |number| {
-            let (number, mut sum) = (small::<C>(number), Self::new(small::<C>(0)));
+            let number = small::<C>(number);
+            let mut sum = Self::new(small::<C>(0));
             for coefficient in coefficients.iter().rev() {
                 let higher = Zeroizing::new(C::scalar_mul(&sum.scalar, &number));
                 sum = Self::new(C::scalar_add(&higher, &coefficient.scalar));

@@ -203,7 +203,8 @@ impl Uncounted<'_> {
         let secret = Zeroizing::new(random::nonzero_scalar::<Blst>().map_err(LoginError::from)?);
         store_try()?;
 
-        let (place, share) = (self.server.place, &**self.server.share.point);
+        let place = self.server.place;
+        let share = &**self.server.share.point;
         let h = match place {
             Place::First => {
                 Blst::pairing_product(&[(&self.v.point, &Blst::g2_generator()), (&self.w, share)])

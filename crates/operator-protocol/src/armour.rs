@@ -353,10 +353,8 @@ mod tests {
             format!("{head}{}--{name}--\n", String::from_iter(parts))
         };
         let in_base64 = |kind: &str, bytes: &[u8]| part(kind, "base64", &STANDARD.encode(bytes));
-        let (plain, hello) = (
-            part("text/plain", "7bit", &text),
-            part("text/plain", "7bit", "Hello"),
-        );
+        let plain = part("text/plain", "7bit", &text);
+        let hello = part("text/plain", "7bit", "Hello");
         let html = text.replace('\n', "<br>\n").replace('=', "&#61;");
         let html = part("text/html", "7bit", &format!("<div>{html}</div>"));
         let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));

@@ -24,7 +24,8 @@ impl Parts {
             windows.filter(|it| it.eq_ignore_ascii_case(field)).count()
         };
 
-        let (types, mut parts) = (count(b"content-type"), Self::default());
+        let types = count(b"content-type");
+        let mut parts = Self::default();
         if (types > 0 || count(b"content-transfer-encoding") > 0)
             && types <= MOST_PARTS
             && let Some(mail) = MessageParser::default().parse(text.trim_start())

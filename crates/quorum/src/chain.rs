@@ -261,7 +261,8 @@ fn check_genesis(signed: &SignedManifest) -> Result<(), ChainFault> {
 }
 
 fn check_successor(chain: &ManifestChain, signed: &SignedManifest) -> Result<(), ChainFault> {
-    let (current, next) = (chain.current(), &signed.manifest);
+    let current = chain.current();
+    let next = &signed.manifest;
     next.check()?;
 
     let expected = current.hash();
@@ -284,7 +285,8 @@ fn check_successor(chain: &ManifestChain, signed: &SignedManifest) -> Result<(),
 /// a fresh one.
 fn check_sets(chain: &ManifestChain, next: &Manifest) -> Result<(), ChainFault> {
     let current = chain.current();
-    let (old, new) = (&current.unlock, &next.unlock);
+    let old = &current.unlock;
+    let new = &next.unlock;
     if next.admin != current.admin {
         return Err(ChainFault::AdminSetChanged);
     }

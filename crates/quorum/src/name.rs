@@ -177,7 +177,9 @@ impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (year, month, day) = civil_from_days(self.0 / SECONDS_A_DAY);
         let second = self.0 % SECONDS_A_DAY;
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+        let hour = second / 3600;
+        let minute = second / 60 % 60;
+        let second = second % 60;
         write!(
             f,
             "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"
@@ -193,8 +195,12 @@ impl FromStr for Timestamp {
         let number =
             |range: std::ops::Range<usize>| -> Option<u64> { text.get(range)?.parse().ok() };
         let parse = || {
-            let (year, month, day) = (number(0..4)?, number(5..7)?, number(8..10)?);
-            let (hour, minute, second) = (number(11..13)?, number(14..16)?, number(17..19)?);
+            let year = number(0..4)?;
+            let month = number(5..7)?;
+            let day = number(8..10)?;
+            let hour = number(11..13)?;
+            let minute = number(14..16)?;
+            let second = number(17..19)?;
             let in_range = (1970..=9999).contains(&year) && (1..=12).contains(&month);
             let days = in_range.then(|| days_from_civil(year, month, day))?;
             Self::from_unix_seconds(days * SECONDS_A_DAY + hour * 3600 + minute * 60 + second)
@@ -229,7 +235,8 @@ pub struct TimestampError;
 /// year 0 in cycles of 400 years (146,097 days).
 fn civil_from_days(days: u64) -> (u64, u64, u64) {
     let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
+    let era = shifted / 146_097;
+    let day_of_era = shifted % 146_097;
     let year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
@@ -249,7 +256,8 @@ fn civil_from_days(days: u64) -> (u64, u64, u64) {
 /// The inverse of [`civil_from_days`], for years from 1970 and months 1..=12.
 fn days_from_civil(year: u64, month: u64, day: u64) -> u64 {
     let year = year - u64::from(month <= 2);
-    let (era, year_of_era) = (year / 400, year % 400);
+    let era = year / 400;
+    let year_of_era = year % 400;
     let march_month = if month > 2 { month - 3 } else { month + 9 };
     let day_of_year = (153 * march_month + 2) / 5 + day.saturating_sub(1);
     let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;

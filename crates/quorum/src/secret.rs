@@ -187,11 +187,10 @@ mod tests {
     #[test]
     fn k_quorum_differs_with_the_secret_and_with_the_set() {
         let mut rng = rng(8);
-        let (one, two) = (
-            QuorumSecret::random(&mut rng),
-            QuorumSecret::random(&mut rng),
-        );
-        let (set, other) = (SetId::random(&mut rng), SetId::random(&mut rng));
+        let one = QuorumSecret::random(&mut rng);
+        let two = QuorumSecret::random(&mut rng);
+        let set = SetId::random(&mut rng);
+        let other = SetId::random(&mut rng);
         assert_eq!(one.k_quorum(&set), one.k_quorum(&set));
         assert_ne!(one.k_quorum(&set), one.k_quorum(&other));
         assert_ne!(one.k_quorum(&set), two.k_quorum(&set));
@@ -202,7 +201,8 @@ mod tests {
         let mut rng = rng(10);
         let secret = QuorumSecret::random(&mut rng);
         let set = SetId::random(&mut rng);
-        let (quorum, domain) = (secret.k_quorum(&set), secret.domain_key(&set));
+        let quorum = secret.k_quorum(&set);
+        let domain = secret.domain_key(&set);
         assert_ne!(&*quorum, domain.as_bytes());
         assert_eq!(domain.public(), secret.domain_key(&set).public());
         assert_ne!(domain.public().as_bytes(), domain.as_bytes());

@@ -260,7 +260,8 @@ mod tests {
 
     #[test]
     fn a_signature_holds_for_its_key_purpose_and_message_only() {
-        let (alice, bob) = (signing_key(1), signing_key(2));
+        let alice = signing_key(1);
+        let bob = signing_key(2);
         let signature = alice.sign(Purpose::MANIFEST, b"message");
         let verify =
             |key: HolderKey, purpose, message: &[u8]| key.verify(purpose, message, &signature);

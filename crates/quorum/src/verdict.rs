@@ -256,7 +256,8 @@ impl Collector {
     /// # Errors
     /// With fewer than M shares.
     pub fn combine(&self) -> Result<QuorumSecret, CombineError> {
-        let (have, need) = (self.have(), self.threshold().m());
+        let have = self.have();
+        let need = self.threshold().m();
         if have < need {
             return Err(CombineError::NotEnough { have, need });
         }
@@ -348,7 +349,8 @@ impl Collector {
 
 impl fmt::Debug for Collector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (have, set) = (self.have(), self.set.set_id());
+        let have = self.have();
+        let set = self.set.set_id();
         write!(
             f,
             "Collector({have} of {} for set {set})",

@@ -70,7 +70,8 @@ impl Stamp {
 /// The folder that belongs to a state directory: `/var/backups/KIND/NAME` for `/var/lib/KIND/NAME`, below any root.
 /// `None` for a state directory elsewhere, which the package's timers do not know either.
 pub fn folder_of(state_dir: &Path) -> Option<PathBuf> {
-    let (kind, name) = (state_dir.parent()?, state_dir.file_name()?);
+    let kind = state_dir.parent()?;
+    let name = state_dir.file_name()?;
     let lib = kind.parent().filter(|lib| lib.ends_with("var/lib"))?;
     Some(
         lib.with_file_name("backups")

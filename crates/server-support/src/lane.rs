@@ -96,11 +96,9 @@ impl Message {
             (length <= bytes.len()).then(|| bytes.split_to(length))
         };
 
-        let (id, start, body) = (
-            bytes.try_get_u64().ok()?,
-            part(&mut bytes)?,
-            part(&mut bytes)?,
-        );
+        let id = bytes.try_get_u64().ok()?;
+        let start = part(&mut bytes)?;
+        let body = part(&mut bytes)?;
 
         let mut fields = HeaderMap::with_capacity(12);
         while !bytes.is_empty() && fields.len() < MOST_FIELDS {
@@ -252,7 +250,8 @@ mod tests {
             let _ = far.write_all(&bytes).await;
             std::future::pending::<()>().await;
         });
-        let (mut reader, mut messages) = (Reader::new(near), [const { None }; N]);
+        let mut reader = Reader::new(near);
+        let mut messages = [const { None }; N];
         for message in &mut messages {
             *message = reader.next().await;
         }
@@ -272,7 +271,8 @@ mod tests {
     async fn more_messages_than_the_socket_holds_arrive_in_order() {
         let (near, far) = tokio::net::UnixStream::pair().unwrap();
         let (near, far) = join(End::open(near), End::open(far)).await;
-        let (near, mut far) = (near.unwrap(), far.unwrap());
+        let near = near.unwrap();
+        let mut far = far.unwrap();
         let message = |id| Message {
             id,
             body: vec![7; 60_000].into(),
@@ -292,7 +292,8 @@ mod tests {
         for is_busy in [false, true] {
             let (near, far) = tokio::net::UnixStream::pair().unwrap();
             let (near, far) = join(End::open(near), End::open(far)).await;
-            let (near, _far) = (near.unwrap(), far.unwrap());
+            let near = near.unwrap();
+            let _far = far.unwrap();
             assert!(near.outgoing.try_send(written(1).0).is_ok());
             drop(near.outgoing);
             let at_once = near.writer.run(|| is_busy).now_or_never();

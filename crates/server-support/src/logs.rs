@@ -109,7 +109,8 @@ impl Write for Queue {
 }
 
 fn write_lines(jobs: Receiver<Job>, json: bool) {
-    let (mut out, mut told) = (io::stderr(), 0);
+    let mut out = io::stderr();
+    let mut told = 0;
     for job in jobs {
         let untold = lost() - told;
         if untold > 0 && out.write_all(loss(untold, json).as_bytes()).is_ok() {
@@ -126,7 +127,8 @@ fn write_lines(jobs: Receiver<Job>, json: bool) {
 }
 
 fn loss(count: u64, json: bool) -> String {
-    let (now, message) = (SystemClock.now().wall, "log lines were lost");
+    let now = SystemClock.now().wall;
+    let message = "log lines were lost";
     match json {
         true => serde_json::json!({ "timestamp": now, "level": "WARN", "message": message, "count": count }).to_string() + "\n",
         false => format!("{now}  WARN {message} count={count}\n"),

@@ -59,7 +59,8 @@ mod tests {
 
     /// The percentage of a second in which a busy party may work, beside a turn of `micros` every `period` microseconds.
     fn left(micros: u64, period: u64, cores: u32, cause: &'static str) -> usize {
-        let (start, took) = (Instant::now(), Duration::from_micros(micros));
+        let start = Instant::now();
+        let took = Duration::from_micros(micros);
         let mut lull = Lull::after(cause, took, start, cores);
         let free = (0..1_000_000).step_by(10).filter(|passed| {
             let now = start + Duration::from_micros(*passed);

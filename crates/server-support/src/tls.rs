@@ -126,7 +126,8 @@ impl Identity {
 
     /// Reads files of which a service gets copies, so their modes do not matter.
     pub fn read_to_copy(chain: Pem<'_>, private_key: Pem<'_>) -> Result<Self, TlsError> {
-        let (all, secret) = (read_certificates(chain)?, read_key(private_key)?);
+        let all = read_certificates(chain)?;
+        let secret = read_key(private_key)?;
         let key = private_key.key;
         let signer = aws_lc_rs::sign::any_supported_type(&secret).map_err(unusable(key))?;
         let found = signer.public_key().and_then(|it| Chain::of_key(&all, &it));

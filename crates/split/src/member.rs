@@ -152,7 +152,8 @@ impl Pending {
 
     /// Decides a request of the customer. A refusal changes nothing.
     pub fn answer(&mut self, this: &ThisMember<'_>, request: &Request) -> Result<Step, Refusal> {
-        let (order, split) = (&request.order, request.order.hash());
+        let order = &request.order;
+        let split = request.order.hash();
         let round = request
             .round()
             .ok_or_else(|| Refusal::new("complete", Request::ROUNDS))?;
@@ -208,7 +209,8 @@ impl Joined {
     }
 
     fn deal(&mut self, this: &ThisMember<'_>, request: &Request) -> Result<Step, Refusal> {
-        let (order, split) = (&self.order, self.order.hash());
+        let order = &self.order;
+        let split = self.order.hash();
         let dealer = order.dealer(this.authority);
         let dealer = dealer.ok_or_else(|| this.refuse("dealers", "it is not a dealer"))?;
         let openings = self.check_openings(this, request)?;
@@ -263,7 +265,8 @@ impl Joined {
     /// refusal never shows a value or the key that decrypts it, because that value may be the one point of the
     /// polynomial that a dishonest party lacks.
     fn receive(&self, this: &ThisMember<'_>, request: &Request) -> Result<Step, Refusal> {
-        let (order, split) = (&self.order, self.order.hash());
+        let order = &self.order;
+        let split = self.order.hash();
         let openings = self.check_openings(this, request)?;
         let dealt = order.dealt(openings, &request.dealings)?;
 
@@ -428,7 +431,8 @@ impl ThisMember<'_> {
         held: &Held<'_>,
         part: &Part,
     ) -> Result<Step, Refusal> {
-        let (order, transcript) = (&request.order, part.transcript);
+        let order = &request.order;
+        let transcript = part.transcript;
         let says = match round {
             Round::Open | Round::Deal => {
                 return Err(self.refuse("dealt-once", "it already has its part"));

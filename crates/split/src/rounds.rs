@@ -175,7 +175,9 @@ impl Order {
         senders: impl Iterator<Item = AuthorityIdHex>,
         messages: &'m [Signed<T>],
     ) -> Result<Vec<&'m T>, Refusal> {
-        let (split, name, mut messages) = (self.hash(), T::NAME, messages.iter());
+        let split = self.hash();
+        let name = T::NAME;
+        let mut messages = messages.iter();
         let mut said = Vec::new();
         for sender in senders {
             let Some(message) = messages

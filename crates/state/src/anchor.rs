@@ -210,7 +210,8 @@ mod tests {
     #[test]
     fn a_disk_older_than_the_token_is_refused_and_a_newer_one_reported() {
         let world = World::new();
-        let (old, new) = (world.chain(), world.reshared_chain());
+        let old = world.chain();
+        let new = world.reshared_chain();
         assert_eq!(
             AnchorObject::of(&new)
                 .compare(&old)
@@ -227,7 +228,8 @@ mod tests {
 
     #[test]
     fn a_token_of_another_authority_is_refused_and_both_are_named() {
-        let (mine, other) = (World::new().chain(), World::new().chain());
+        let mine = World::new().chain();
+        let other = World::new().chain();
         assert_eq!(
             AnchorObject::of(&other)
                 .compare(&mine)

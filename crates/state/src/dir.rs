@@ -90,7 +90,8 @@ impl StateDir {
         }
 
         remove_unfinished(path)?;
-        let (from, to) = (path.join(UNFINISHED), path.join(DATABASE));
+        let from = path.join(UNFINISHED);
+        let to = path.join(DATABASE);
         write_database(&from, write)?;
         fs::rename(&from, &to).map_err(io_error("rename to its final name", &from))?;
         sync(path)?;

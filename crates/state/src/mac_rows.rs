@@ -124,7 +124,8 @@ impl Stored {
         db: &Connection,
         wanted: impl Fn(Table) -> bool,
     ) -> Result<Self, StateError> {
-        let (mut rows, mut tables) = (Rows::default(), BTreeMap::new());
+        let mut rows = Rows::default();
+        let mut tables = BTreeMap::new();
         for table in Table::ALL {
             if wanted(table) {
                 for (key, row) in read_rows(db, table)? {

@@ -52,7 +52,8 @@ impl Policy {
     /// elsewhere.
     pub fn meet(&self, other: &Self) -> Self {
         let slower = |operation: Operation| {
-            let (one, other) = (self.rate(operation), other.rate(operation));
+            let one = self.rate(operation);
+            let other = other.rate(operation);
             (operation, one.slower(other))
         };
 

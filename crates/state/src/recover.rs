@@ -115,7 +115,8 @@ impl StateDir {
 
         let mut chain = backup.chain().clone();
         chain.append(manifest)?;
-        let (current, before) = (chain.current(), backup.chain().current());
+        let current = chain.current();
+        let before = backup.chain().current();
         if current.authorised_by != Some(SetKind::Domain) || current.domain != before.domain {
             return Err(StateError::NotARecovery);
         }

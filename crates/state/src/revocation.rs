@@ -326,7 +326,8 @@ impl StateDir {
             transaction.execute(sql, [&row_key]).map_err(failed)?;
         }
 
-        let (generation, before) = (carried.generation() + 1, carried.root);
+        let generation = carried.generation() + 1;
+        let before = carried.root;
         let after = macs.store_carried(&transaction, carried, generation, &hash)?;
         write_session(&transaction, &macs, self.session, &after)?;
         transaction.commit().map_err(failed)?;

@@ -65,7 +65,8 @@ impl StateDir {
         order: Option<&Order>,
         now: Timestamp,
     ) -> Result<Change<NewMasterKey>, ChangeError> {
-        let (domain, named) = (self.domain().cloned(), self.named.get(id).copied());
+        let domain = self.domain().cloned();
+        let named = self.named.get(id).copied();
         self.change(key, |registry, puts| {
             let customer = known(registry, id)?;
             let last = registry.master_keys_of(id).last().map(|last| last.version);
@@ -211,7 +212,8 @@ impl Puts {
         found: &MasterKey,
         now: Timestamp,
     ) -> Result<MasterKey, ChangeError> {
-        let (id, version) = (found.customer.clone(), found.version);
+        let id = found.customer.clone();
+        let version = found.version;
         match registry
             .served_keys_of(&found.customer)
             .filter(|other| other.version != version)

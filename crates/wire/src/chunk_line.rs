@@ -175,7 +175,8 @@ pub enum ChunkError {
 }
 
 fn message(context: &ReplyContext, position: Position, content: &str) -> Zeroizing<Vec<u8>> {
-    let (authority, request) = (context.authority(), hex::encode(context.request()));
+    let authority = context.authority();
+    let request = hex::encode(context.request());
     let number = position.number;
     let which = if position.last { "last" } else { "more" };
     let head = format!("{PREFIX}\n{authority}\n{request}\n{number}\n{which}\n");

@@ -17,20 +17,19 @@ pub(crate) fn private_key(bytes: &[u8]) -> Result<SigningKey, KeyError> {
             .strip_prefix(b"openssh-key-v1\0")
             .ok_or(KeyForm::Damaged)?,
     );
-    let (cipher, _kdf, _options, _count) = (
-        file.string()?,
-        file.string()?,
-        file.string()?,
-        file.number()?,
-    );
+    let cipher = file.string()?;
+    let _kdf = file.string()?;
+    let _options = file.string()?;
+    let _count = file.number()?;
     let public = public_key(file.string()?)?;
     if cipher != b"none" {
         return Err(KeyForm::EncryptedSsh.into());
     }
 
     let mut private = Fields(file.string()?);
-    let (_check, _check_again, _public) =
-        (private.number()?, private.number()?, private.public_key()?);
+    let _check = private.number()?;
+    let _check_again = private.number()?;
+    let _public = private.public_key()?;
     let stored = private.string()?;
 
     let significant = match public {

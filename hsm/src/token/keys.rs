@@ -280,7 +280,8 @@ pub(super) fn find_one(
     what: &str,
     label: &KeyLabel,
 ) -> Result<ObjectHandle, Fault> {
-    let (what, name) = (what.to_owned(), label.to_string());
+    let what = what.to_owned();
+    let name = label.to_string();
     match find_all(session, class, label)?.as_slice() {
         [] => Err(HsmError::KeyMissing { what, label: name }.into()),
         [one] => Ok(*one),

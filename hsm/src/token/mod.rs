@@ -442,7 +442,8 @@ impl Token<'_> {
 
         module.start()?;
         let token = module.find_token(&config.token_label, config.token_serial.as_deref())?;
-        let (pin, note) = (config.pin_file.read()?, config.login_note());
+        let pin = config.pin_file.read()?;
+        let note = config.login_note();
 
         let is_at_pin_pad = &self.shared.is_at_pin_pad;
         is_at_pin_pad.store(module.has_pin_pad(token.0), Ordering::Relaxed);

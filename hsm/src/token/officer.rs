@@ -122,7 +122,8 @@ impl OfficerToken {
             .logout()
             .and_then(|()| session.login(UserType::So, Some(&new.to_auth())));
         if let Err(error) = again {
-            let (token, problem) = (token.clone(), to_error(&error).to_string());
+            let token = token.clone();
+            let problem = to_error(&error).to_string();
             self.login = None;
             return Err(HsmError::SoPinUnsure { token, problem });
         }
@@ -165,7 +166,8 @@ impl OfficerToken {
             token,
             pin,
         } = self.logged_in()?;
-        let (token, label) = (token.clone(), KeyLabel::throw_away()?);
+        let token = token.clone();
+        let label = KeyLabel::throw_away()?;
 
         let mut lacks = Vec::new();
         if let Err(fault) = data::try_one(session, Readers::Everybody, &label) {
@@ -246,7 +248,8 @@ impl OfficerToken {
     ) -> Result<(), HsmError> {
         self.log_out();
         let done = self.slot(token).and_then(|slot| {
-            let (module, token) = (&self.module, (slot, token.clone()));
+            let module = &self.module;
+            let token = (slot, token.clone());
             let mut login = Offers::default().log_in(module, token, pin, LastTry::Spare, None)?;
             work(&mut login, &self.module)
         });

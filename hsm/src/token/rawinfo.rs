@@ -22,11 +22,9 @@ pub(super) fn token_info(path: &Path, slot: Slot) -> Option<TokenInfo> {
 
     // SAFETY: the table is null, or valid and unchanged while `library` is loaded.
     let table = unsafe { table.as_ref() }?;
-    let (start, ask, stop) = (
-        table.C_Initialize?,
-        table.C_GetTokenInfo?,
-        table.C_Finalize?,
-    );
+    let start = table.C_Initialize?;
+    let ask = table.C_GetTokenInfo?;
+    let stop = table.C_Finalize?;
 
     let mut info = CK_TOKEN_INFO::default();
     // SAFETY: `info` is valid to write and no reference to it is kept. The other two functions take a null pointer.

@@ -31,10 +31,8 @@ fn with_token(test: &str, check: impl Fn(&Token)) {
         .env(CONFIG_VARIABLE, softhsm.config_path())
         .output()
         .unwrap();
-    let (out, errors) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
+    let out = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success() && out.contains("1 passed"),
         "{out}\n{errors}"

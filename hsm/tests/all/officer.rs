@@ -72,7 +72,8 @@ fn the_user_pin_is_set_anew_while_a_process_is_logged_in_and_the_keys_stay() {
 #[test]
 fn the_officers_pin_is_changed_and_the_old_one_is_refused() {
     let softhsm = SoftHsm::new().unwrap();
-    let (old, new) = (so_pin(&softhsm), pin("0123456789abcdefghijklmnopqrstuv"));
+    let old = so_pin(&softhsm);
+    let new = pin("0123456789abcdefghijklmnopqrstuv");
     let mut officer = officer(&softhsm);
     {
         let mut session = officer.log_in(&old, LastTry::Spare).unwrap();

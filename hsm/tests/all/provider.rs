@@ -299,7 +299,8 @@ fn an_rsa_seal_key_opens_only_what_was_sealed_to_it_for_the_same_context() {
     };
     let sealed = key.seal(b"context", &[7; 32]).unwrap();
     assert_eq!((sealed.iv.len(), sealed.ciphertext.len()), (0, 256));
-    let (mut flipped, mut cut) = (sealed.clone(), sealed.clone());
+    let mut flipped = sealed.clone();
+    let mut cut = sealed.clone();
     flipped.ciphertext[100] ^= 1;
     cut.ciphertext.truncate(10);
     let refusals = [

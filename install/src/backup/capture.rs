@@ -73,7 +73,8 @@ impl Configuration {
         capture.spelled = Site::at(&site.name, &root).directory();
         capture.is_public = kind == Kind::Dta;
 
-        let (mut hsm_instances, mut hsm_serials) = (Vec::new(), BTreeMap::new());
+        let mut hsm_instances = Vec::new();
+        let mut hsm_serials = BTreeMap::new();
         match kind {
             Kind::Dta => {
                 capture.add_dta(site)?;

@@ -76,7 +76,8 @@ impl Configuration {
     pub fn parse(json: &[u8]) -> Result<Self> {
         let read: Self = serde_json::from_slice(json).map_err(|error| {
             // The parser's own message might quote a secret.
-            let (line, column) = (error.line(), error.column());
+            let line = error.line();
+            let column = error.column();
             refused(format!(
                 "it is damaged, or of a later release (line {line}, column {column})"
             ))

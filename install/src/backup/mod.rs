@@ -111,7 +111,8 @@ pub fn after_a_command() {
 
 /// The folder's copy of the log. A kill can leave it under its second name, until the next backup.
 pub(crate) fn log_in(folder: &Path) -> PathBuf {
-    let (log, displaced) = (folder.join(LOG), folder.join(LOG).with_extension("old"));
+    let log = folder.join(LOG);
+    let displaced = folder.join(LOG).with_extension("old");
     match !log.exists() && displaced.exists() {
         true => displaced,
         false => log,
@@ -304,7 +305,8 @@ pub(crate) fn have_keys_left(site: &Site) -> Option<bool> {
 
 /// Brings the folder's copy up to date. The copy of another log is never overwritten: it goes to `old-logs` with its archive.
 fn copy_log(log: &Path, key: &VerifierKey, folder: &Path) -> Result {
-    let (copy, earlier) = (folder.join(LOG), log_in(folder));
+    let copy = folder.join(LOG);
+    let earlier = log_in(folder);
     let [draft, displaced] = ["new", "old"].map(|ending| copy.with_extension(ending));
     let remove = |path: &Path| match path.exists() {
         true => fs::remove_dir_all(path).map_err(at(path)),

@@ -367,7 +367,8 @@ fn worse_for_today(
 
 impl Checked<'_> {
     fn install(&self) -> Result {
-        let (site, role) = (self.site, self.listener.role);
+        let site = self.site;
+        let role = self.listener.role;
         let has_other_ca = self.follow_the_ca()?;
         let has_moved = !self.is_in_place && self.write()?;
 
@@ -460,10 +461,8 @@ impl Checked<'_> {
             _ => ["fullchain.pem", "privkey.pem"].map(|name| site.etc(name)),
         };
 
-        let (chain, key) = (
-            pem_of(&self.new.chain.certificates()),
-            self.identity.key_pem(),
-        );
+        let chain = pem_of(&self.new.chain.certificates());
+        let key = self.identity.key_pem();
         let put_secret =
             |text: &str| site.put(&key_file, text.as_bytes(), (listener.user, None), 0o600);
 

@@ -107,7 +107,8 @@ impl Listener {
     /// The configured chain, even if its key is missing. No backup holds that key.
     pub(crate) fn configured_chain(&self) -> Option<Certificate> {
         let without_key = || {
-            let (key, path) = ("tls_cert", &self.files[0]);
+            let key = "tls_cert";
+            let path = &self.files[0];
             Some(self.callers.judge(&Chain::as_sent(
                 &read_certificates(Pem { key, path }).ok()?,
             )?))

@@ -31,14 +31,10 @@ pub(crate) fn certify(
     user: &str,
     directory: &Path,
 ) -> Result<[PathBuf; 3]> {
-    let (ca_key, key) = (
-        KeyPair::generate().map_err(failed)?,
-        KeyPair::generate().map_err(failed)?,
-    );
-    let (mut ca, mut leaf) = (
-        CertificateParams::default(),
-        CertificateParams::new([host.to_owned()]).map_err(failed)?,
-    );
+    let ca_key = KeyPair::generate().map_err(failed)?;
+    let key = KeyPair::generate().map_err(failed)?;
+    let mut ca = CertificateParams::default();
+    let mut leaf = CertificateParams::new([host.to_owned()]).map_err(failed)?;
 
     let now = time::OffsetDateTime::now_utc();
     for (params, what) in [(&mut ca, CA_NAME), (&mut leaf, "D-TA")] {

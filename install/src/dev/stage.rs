@@ -86,7 +86,8 @@ impl Stage {
 
     /// The variables by which a program finds this D-TA.
     pub(super) fn variables(&self) -> Vec<(String, PathBuf)> {
-        let (socket, directory) = (self.site.operator_socket(), self.directory.clone());
+        let socket = self.site.operator_socket();
+        let directory = self.directory.clone();
         match self.number {
             1 => vec![
                 (

@@ -83,10 +83,8 @@ impl Visit<'_> {
 
     /// Checks the certificate of a reverse proxy in front of the portal, at the address that browsers call.
     pub(super) fn certificate_in_front(&mut self, origin: &Origin) {
-        let (host, port) = (
-            origin.host(),
-            origin.url().port_or_known_default().unwrap_or(443),
-        );
+        let host = origin.host();
+        let port = origin.url().port_or_known_default().unwrap_or(443);
         let name = host.clone();
         let shake = move || {
             (name.as_str(), port)

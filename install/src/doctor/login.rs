@@ -69,7 +69,8 @@ impl Visit<'_> {
             }
         }
 
-        let (id, desk) = (config.client_id(), verifier.help_desk.as_ref());
+        let id = config.client_id();
+        let desk = verifier.help_desk.as_ref();
         if let Some(named) = desk
             .map(|desk| desk.settings().application)
             .filter(|named| named != id)
@@ -393,8 +394,11 @@ impl Visit<'_> {
             return;
         };
 
-        let (each, verifiers) = (database.connections() as usize, verifiers.max(1));
-        let (wanted, most, set_by) = (each * verifiers, limit.most as usize, &limit.set_by);
+        let each = database.connections() as usize;
+        let verifiers = verifiers.max(1);
+        let wanted = each * verifiers;
+        let most = limit.most as usize;
+        let set_by = &limit.set_by;
         let what = format!(
             "the verifiers may open {wanted} ({verifiers} with {each} each), and {set_by} allows {most}"
         );

@@ -546,7 +546,8 @@ impl Visit<'_> {
         wanted_mib: u64,
         forbidden_mode: u32,
     ) -> Option<u64> {
-        let (shown, user) = (path.display(), self.user(role));
+        let shown = path.display();
+        let user = self.user(role);
         let directory = path.to_owned();
         let look = move || {
             (
@@ -666,10 +667,8 @@ impl Visit<'_> {
     }
 
     fn socket_unit(&mut self, role: &str, key: &str, address: SocketAddr) {
-        let (unit, streams) = (
-            self.unit(role, "socket"),
-            self.unit_values(role, "socket", "ListenStream"),
-        );
+        let unit = self.unit(role, "socket");
+        let streams = self.unit_values(role, "socket", "ListenStream");
         let fits = |stream: &String| {
             stream.parse() == Ok(address)
                 || (address.ip().is_unspecified() && stream.parse() == Ok(address.port()))

@@ -49,7 +49,8 @@ impl Visit<'_> {
 
         from_file.dedup();
         if !from_file.is_empty() {
-            let (directory, keys) = (shown(&self.directory), from_file.join(", "));
+            let directory = shown(&self.directory);
+            let keys = from_file.join(", ");
             self.ok(
                 "paths",
                 format!("relative paths in {role}.toml count from {directory}: {keys}"),

@@ -125,7 +125,8 @@ pub fn accept(args: &AcceptArgs) -> Result {
 
 /// Returns the customer once all that the request asks for is in force.
 fn register(args: &AcceptArgs, request: &Request, site: Option<&Site>) -> Result<CustomerReport> {
-    let (socket, key) = (&args.socket, request.signing_key()?);
+    let socket = &args.socket;
+    let key = request.signing_key()?;
     let name = args.name.as_ref().unwrap_or(&request.customer).to_string();
     let show = || socket.call::<CustomerReport>(Op::CustomerShow { name: name.clone() });
 
@@ -244,7 +245,8 @@ fn warn_of(others: &[String], name: &str) {
 /// has set.
 fn serving_policy(customer: CustomerReport, keyid: &str) -> Result<Policy> {
     const NEW_KEY: &str = "ask the login's operator for a request with a new key, and accept that under another --name";
-    let (name, policy) = (customer.name, customer.policy.unwrap_or_default());
+    let name = customer.name;
+    let policy = customer.policy.unwrap_or_default();
     let now = unix_seconds();
     let key = customer.signing_keys.iter().find(|key| {
         key.keyid == keyid

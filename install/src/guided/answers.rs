@@ -47,7 +47,8 @@ pub(super) fn read_for(
 ) -> Result<Vec<Received>> {
     let mut answers: Vec<Received> = Vec::new();
     for file in files {
-        let (answer, shown) = (steps::read(file, Answer::from_armour)?, file.display());
+        let answer = steps::read(file, Answer::from_armour)?;
+        let shown = file.display();
         let dta = answer.dta()?;
 
         if answer.request != request.hash() {

@@ -89,7 +89,8 @@ pub(super) fn change(args: &ChangeArgs) -> Result {
     }
 
     let change = Change::new(&site, args.no_wait)?;
-    let (pinned, answers) = (change.pinned()?, answers::read(&site, &args.answers)?);
+    let pinned = change.pinned()?;
+    let answers = answers::read(&site, &args.answers)?;
     let (old, new): (Vec<_>, Vec<_>) =
         (answers.iter()).partition(|one| one.member_of(&pinned).is_some());
     let mut moved = Vec::new();
@@ -280,10 +281,8 @@ impl<'a> Change<'a> {
 
     /// Pins the address, CA and node keys from the answer, once a call to the D-TA has succeeded with them.
     fn repin(&self, received: &Received) -> Result {
-        let (file, directory) = (
-            &self.config.customer,
-            self.config.customer.with_file_name(""),
-        );
+        let file = &self.config.customer;
+        let directory = self.config.customer.with_file_name("");
         let new = settings::document(&received.answer.section(&directory, &[])?.to_string())?;
 
         let mut document = settings::read(file)?;

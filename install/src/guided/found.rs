@@ -136,7 +136,8 @@ fn expect_no_past(site: &Site) -> Result {
         return Ok(());
     }
 
-    let (name, state) = (&site.name, config.state_dir.display());
+    let name = &site.name;
+    let state = config.state_dir.display();
     Err(conflict(format!(
         "the D-TA {name} has run before, but {state} has no state.db"
     ))
@@ -267,10 +268,8 @@ impl<'a> Founding<'a> {
         let Some(proxy) = proxy_of(self.site) else {
             return;
         };
-        let (address, host) = (
-            proxy.public_authority.as_str(),
-            proxy.public_authority.host(),
-        );
+        let address = proxy.public_authority.as_str();
+        let host = proxy.public_authority.host();
 
         console::say(&format!("Customers call it at https://{address}."));
         if (host.as_str(), 0).to_socket_addrs().is_err() {
@@ -371,7 +370,8 @@ impl<'a> Founding<'a> {
     }
 
     fn announce(&self) -> Result {
-        let (name, is_trial) = (&self.site.name, self.site.is_trial());
+        let name = &self.site.name;
+        let is_trial = self.site.is_trial();
         if is_json() {
             return print_json(&serde_json::json!({
                 "name": name,

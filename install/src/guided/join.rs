@@ -26,7 +26,8 @@ pub fn join(WaitingJoinArgs { join, wait }: &WaitingJoinArgs) -> Result {
         return run_join(join);
     }
 
-    let (socket, name) = (&join.socket, || join.name.clone());
+    let socket = &join.socket;
+    let name = || join.name.clone();
     let site = socket.laid_out()?.ok_or_else(|| {
         usage("--wait needs a D-TA that `dta found` or `dta setup` has laid out")
             .remedy_is("leave it out, and run `dta backup` once the customer has its new file")

@@ -145,7 +145,8 @@ impl Planning<'_> {
 
     /// Refuses flags that contradict the plan. Returns the plan.
     pub(crate) fn expect_flags_in_plan(&self, remedy: &str) -> Result<Plan> {
-        let (plan, args) = (PlanFile::read(self.file)?.plan(false)?, self.args);
+        let plan = PlanFile::read(self.file)?.plan(false)?;
+        let args = self.args;
         let made = args
             .new_holders
             .iter()
@@ -173,7 +174,8 @@ impl Planning<'_> {
             given.is_none_or(|m| set.is_some_and(|set| set.threshold.m() == m))
         };
 
-        let (unlock, domain) = (Some(&plan.unlock), plan.domain.as_ref());
+        let unlock = Some(&plan.unlock);
+        let domain = plan.domain.as_ref();
         let flags = [
             (
                 "--holder-pub or --new-holder",
@@ -307,7 +309,8 @@ impl Planning<'_> {
 
     fn sets_of_founding(&self) -> Result<Dta> {
         let args = self.args;
-        let (mut holders, mut passphrases) = (args.holders.clone(), self.passphrases.iter());
+        let mut holders = args.holders.clone();
+        let mut passphrases = self.passphrases.iter();
         for name in &args.new_holders {
             holders.push(self.new_holder(name, passphrases.next())?);
         }

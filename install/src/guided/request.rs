@@ -72,7 +72,8 @@ pub(super) fn request(args: &RequestArgs) -> Result {
         );
     }
 
-    let (file, is_set_up) = (site.etc(REQUEST_FILE), site.has("verifier"));
+    let file = site.etc(REQUEST_FILE);
+    let is_set_up = site.has("verifier");
     let earlier = match (file.exists(), is_set_up) {
         (true, _) => Some(steps::read(&file, Request::from_armour)?),
         (false, true) => Some(of_set_up(&site, args)?),
@@ -112,7 +113,8 @@ pub(super) fn request(args: &RequestArgs) -> Result {
         false => earlier,
     });
     if let Some(earlier) = earlier.filter(|earlier| *earlier != request) {
-        let (issuer, customer) = (earlier.issuer.as_str(), &earlier.customer);
+        let issuer = earlier.issuer.as_str();
+        let customer = &earlier.customer;
         let days = earlier.permit_window_days.days();
         let what = format!(
             "this login has made another request, for {issuer} as {customer}, with --permit-days {days}"
@@ -208,7 +210,8 @@ fn expect_name_for_people(customer: &CustomerId) -> Result {
 /// Prints the request with its fingerprint. `next` names the command that takes the answers.
 fn show(request: &Request, out: &Destination<'_>, next: &str) -> Result {
     if is_json() {
-        let (text, hash) = (request.to_armour(), request.hash());
+        let text = request.to_armour();
+        let hash = request.hash();
         return print_json(&serde_json::json!({ "request": text, "sha256": hash }));
     }
 
@@ -232,7 +235,8 @@ fn usual_name(issuer: &Origin) -> Result<CustomerId> {
 
 /// Reconstructs the request of a login service that `dta setup` has set up without one.
 fn of_set_up(site: &Site, args: &RequestArgs) -> Result<Request> {
-    let (issuer, pins) = (Config::read(&site.config("verifier"))?.issuer, pins(site)?);
+    let issuer = Config::read(&site.config("verifier"))?.issuer;
+    let pins = pins(site)?;
     let pinned = pins
         .dtas
         .iter()

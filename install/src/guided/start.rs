@@ -213,10 +213,8 @@ fn keep_recovery_key(site: &Site, args: &StartArgs) -> Result {
 fn form_group(site: &Site, args: &StartArgs) -> Result {
     let change = Change::new(site, args.no_wait)?;
     let pinned = change.pinned()?;
-    let (parties, in_force) = (
-        pinned.dtas.len(),
-        pinned.together.group().map(|it| it.threshold()),
-    );
+    let parties = pinned.dtas.len();
+    let in_force = pinned.together.group().map(|it| it.threshold());
 
     let threshold = match (args.threshold, in_force) {
         (Some(given), Some(in_force)) if given != in_force => {
@@ -276,7 +274,8 @@ fn ask_for_admin(given: Option<String>) -> Result<String> {
 /// Writes `customer.toml` and its certificates as setup would copy them. Until setup has begun, other answers may replace
 /// them.
 fn write_customer(site: &Site, answers: &[Received]) -> Result {
-    let (mut tables, mut names) = (Vec::new(), Vec::new());
+    let mut tables = Vec::new();
+    let mut names = Vec::new();
     for (at, Received { answer, .. }) in answers.iter().enumerate() {
         let mut table = answer.table_among(&names)?;
         names.extend(table["name"].as_str().map(str::to_owned));
@@ -411,7 +410,8 @@ fn first_administrator(
 
 fn announce(site: &Site, issuer: &Origin, first: &First) -> Result {
     let address = login_console::Config::read(&site.config("console"))?.url;
-    let (issuer, url) = (issuer.as_str(), address.as_str());
+    let issuer = issuer.as_str();
+    let url = address.as_str();
     if is_json() {
         let invitation = match first {
             First::Invited { url, .. } => Some(url),

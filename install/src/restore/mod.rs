@@ -453,7 +453,8 @@ impl<'a> Restore<'a> {
             return self.args.certificate.expect_none(role);
         };
 
-        let (flags, [chain, key]) = (&self.args.certificate, &listener.files);
+        let flags = &self.args.certificate;
+        let [chain, key] = &listener.files;
         let is_whole = chain.exists() && (key.exists() || flags.tls_key.is_some());
         if !is_whole && !flags.has_any() {
             let held = chain

@@ -81,10 +81,8 @@ pub(crate) fn set_up(
 
     // Do these before writing anything, since the database may be down and a D-TA sealed.
     if let Some(url) = &args.database {
-        let (password, ca) = (
-            args.database_password_file.clone(),
-            args.database_ca_file.clone(),
-        );
+        let password = args.database_password_file.clone();
+        let ca = args.database_ca_file.clone();
         if database::has_a_login(&Database::new(url, password, ca))? && !site.has("verifier") {
             return Err(
                 Error::new(Exit::Conflict, "this database has a login already")

@@ -137,7 +137,8 @@ fn texts(site: &Site, answers: &Answers, anchor: &Path) -> Vec<(PathBuf, String)
     ];
 
     if answers.pin.is_none() {
-        let (tokens, conf) = (site.tokens(), site.etc("softhsm2.conf"));
+        let tokens = site.tokens();
+        let conf = site.etc("softhsm2.conf");
         texts.push((
             site.etc("hsm.env"),
             format!("SOFTHSM2_CONF=\"{}\"\n", conf.display()),

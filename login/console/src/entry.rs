@@ -182,10 +182,8 @@ impl Console {
     }
 
     async fn answer(&self, head: &Parts, body: Incoming, visitor: &Visitor) -> Result<Reply> {
-        let (path, query) = (
-            head.uri.path(),
-            Form::parse(head.uri.query().unwrap_or_default().as_bytes()),
-        );
+        let path = head.uri.path();
+        let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
 
         if let Some(file) = pages::file(path) {
             return Ok(file);

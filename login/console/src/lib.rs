@@ -120,7 +120,8 @@ pub fn run(file: &Path) -> Result {
 }
 
 async fn serve(file: &Path, config: Config, inherited: Inherited) -> Result {
-    let (shutdown, listen) = (Shutdown::on_signals().map_err(failed)?, config.listen);
+    let shutdown = Shutdown::on_signals().map_err(failed)?;
+    let listen = config.listen;
     let tls = match (&config.tls_cert, &config.tls_key) {
         (Some(chain), Some(key)) => Some(listener::certificate(
             chain,

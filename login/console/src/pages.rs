@@ -476,7 +476,8 @@ fn page(status: u16, title: &str, links: Markup, content: Markup) -> Reply {
 }
 
 fn invitation(one: &Invited) -> Markup {
-    let (whom, until) = (link(&one.name), moment(one.expires));
+    let whom = link(&one.name);
+    let until = moment(one.expires);
     let Some(url) = &one.url else {
         let address = one.email.as_deref().unwrap_or_default();
         return html! { p { "The invitation for " (whom) " was sent to " (address) ". It works until " (until) "." } };
@@ -531,7 +532,8 @@ fn chart(days: &[Tally]) -> Markup {
     let bar = |day: &Tally| {
         let [right, wrong] =
             [day.logins, day.wrong_pins].map(|count| 100.0 * f64::from(count) / f64::from(most));
-        let (date, (logins, wrong_pins)) = (&moment(day.from)[..10], (day.logins, day.wrong_pins));
+        let date = &moment(day.from)[..10];
+        let (logins, wrong_pins) = (day.logins, day.wrong_pins);
         let said = format!(
             "{date}: {}, {}",
             counted(logins, "login"),

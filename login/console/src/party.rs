@@ -71,7 +71,8 @@ impl Party {
     /// Redirects to the login service. `more` are further parameters of the request. A cookie remembers `return_path`
     /// meanwhile.
     pub async fn send_to_login(&self, more: &[(&str, &str)], wanted: &str) -> Result<Reply> {
-        let (state, verifier) = (login::random::<16>().to_string(), Secret::long());
+        let state = login::random::<16>().to_string();
+        let verifier = Secret::long();
         let challenge = BASE64_URL_SAFE_NO_PAD.encode(base::sha256(verifier.0.as_bytes()).0);
 
         let mut url = self.endpoint("authorization_endpoint").await?;
@@ -136,10 +137,8 @@ impl Party {
         ];
         let answer = self.post("token_endpoint", &form).await?;
 
-        let (id_token, access_token) = (
-            member(&answer, "id_token")?,
-            member(&answer, "access_token")?,
-        );
+        let id_token = member(&answer, "id_token")?;
+        let access_token = member(&answer, "access_token")?;
         Ok(Some(Entered {
             claims: self.verify(&id_token).await?,
             id_token,
@@ -162,10 +161,8 @@ impl Party {
 
     /// Sets a cookie. A `life` of 0 deletes it.
     pub fn set_cookie(&self, reply: Reply, name: &str, value: &str, life: Seconds) -> Reply {
-        let (name, secure) = (
-            self.cookie_name(name),
-            if self.own.is_https() { "; Secure" } else { "" },
-        );
+        let name = self.cookie_name(name);
+        let secure = if self.own.is_https() { "; Secure" } else { "" };
         with(
             reply,
             SET_COOKIE,
@@ -202,7 +199,8 @@ impl Party {
             .extend_pairs(fields)
             .finish();
 
-        let (mut agent, endpoint) = (self.agent.clone(), self.endpoint(endpoint).await?);
+        let mut agent = self.agent.clone();
+        let endpoint = self.endpoint(endpoint).await?;
         serde_json::from_slice(agent.post(&endpoint, FORM, form.into()).await?.body())
             .map_err(failed)
     }

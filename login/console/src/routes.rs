@@ -44,7 +44,8 @@ pub(crate) enum Acted {
 
 impl Visit<'_> {
     pub(crate) async fn show(&self, path: &str, query: &Form) -> Reply {
-        let (frame, field) = (&self.frame, |name| query.get(name).unwrap_or_default());
+        let frame = &self.frame;
+        let field = |name| query.get(name).unwrap_or_default();
         let page = async {
             Ok(match path {
                 "/" => {
@@ -53,10 +54,8 @@ impl Visit<'_> {
                         most: 15,
                         filter: None,
                     };
-                    let (days, events): (Vec<_>, Vec<_>) = (
-                        self.order(Order::Days(DAYS)).await?,
-                        self.order(latest).await?,
-                    );
+                    let days: Vec<_> = self.order(Order::Days(DAYS)).await?;
+                    let events: Vec<_> = self.order(latest).await?;
                     frame.overview(&self.order(Order::Status).await?, &days, &events)
                 }
                 "/users" => {
@@ -138,7 +137,8 @@ impl Visit<'_> {
 
     /// User names to suggest in a field. Errors are ignored, since the page works without suggestions.
     async fn user_names(&self) -> Vec<String> {
-        let (text, most) = (String::new(), pages::MOST_SUGGESTED as u32);
+        let text = String::new();
+        let most = pages::MOST_SUGGESTED as u32;
         let found: Vec<Owner> = self
             .order(Order::Search {
                 text,

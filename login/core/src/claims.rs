@@ -86,7 +86,8 @@ impl App {
 
     /// In `claims` the first rule that fits gives the value. In `list_claims` each adds its own.
     pub(crate) fn own_claims(&self, groups: &[String]) -> Value {
-        let (mut own, fits) = (json!({}), |rule: &&ClaimRule| is_among(groups, &rule.group));
+        let mut own = json!({});
+        let fits = |rule: &&ClaimRule| is_among(groups, &rule.group);
         for rule in self.claims.iter().rev().filter(fits) {
             own[&rule.name] = json!(rule.value);
         }

@@ -288,7 +288,8 @@ impl<'a> Login<'a> {
         client: Option<&str>,
         today: Option<Today>,
     ) -> Result<()> {
-        let (note, midnight) = (Note::about(what, user, device, client), self.midnight());
+        let note = Note::about(what, user, device, client);
+        let midnight = self.midnight();
         let rows = match &today {
             Some(today) => today.rows,
             None => self.store.count_events(&note, midnight)?,

@@ -85,7 +85,8 @@ pub(crate) fn name_the_odd(crew: &mut [Member]) {
     };
 
     for one in crew.iter_mut().filter(|one| one.settings != norm.settings) {
-        let (own, usual) = (&one.details.settings, &norm.details.settings);
+        let own = &one.details.settings;
+        let usual = &norm.details.settings;
         let keys = BTreeSet::from_iter(own.keys().chain(usual.keys())).into_iter();
         one.differs_in = match one.is_of_an_earlier_release() || norm.is_of_an_earlier_release() {
             true => vec!["release".to_owned()],

@@ -238,8 +238,8 @@ impl Login<'_> {
             }
 
             comparison.cursors.insert(name.to_owned(), after);
-            let (unnoted_until, found) =
-                (self.unnoted_until(comparison)?, comparison.findings.found);
+            let unnoted_until = self.unnoted_until(comparison)?;
+            let found = comparison.findings.found;
 
             let first = comparison
                 .noted_since

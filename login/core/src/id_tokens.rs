@@ -132,7 +132,8 @@ impl IdTokenKey {
             .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part))
             .join(".");
 
-        let (message, random) = (signed.as_bytes(), &SystemRandom::new());
+        let message = signed.as_bytes();
+        let random = &SystemRandom::new();
         let signature = match &*self.private {
             Signer::Rsa(key) => {
                 let mut signature = vec![0; key.public_modulus_len()];

@@ -57,8 +57,10 @@ fn hides(text: &str, at: usize, c: char) -> bool {
         return false;
     }
 
-    let (before, after) = (&text[..at], &text[at + c.len_utf8()..]);
-    let (last, next) = (before.chars().next_back(), after.chars().next());
+    let before = &text[..at];
+    let after = &text[at + c.len_utf8()..];
+    let last = before.chars().next_back();
+    let next = after.chars().next();
     let is_of_use = if CodePointSetData::new::<JoinControl>().contains(c) {
         joins(before, next)
     } else if CodePointSetData::new::<VariationSelector>().contains(c) {
@@ -93,7 +95,8 @@ fn joins(before: &str, next: Option<char>) -> bool {
     let is_drawn = |c: char| !c.is_ascii() && !c.is_whitespace() && !draws_nothing(c);
 
     let mut back = before.chars().rev();
-    let (last, earlier) = (back.next(), back.next());
+    let last = back.next();
+    let earlier = back.next();
     // An emoji may have a selector or a skin tone, and a letter a vowel sign.
     let follows = |is_base: &dyn Fn(char) -> bool| match last {
         Some('\u{fe0f}') => earlier.is_some_and(is_picture),
@@ -190,7 +193,9 @@ pub(crate) fn could_pass_for(text: &str) -> impl Fn(&str) -> bool {
     let looks = move |text: &str| [look(text), look(&folded(text))];
     // A page shows several blanks as one.
     let plain = |text: &str| Vec::from_iter(mailbox(text).split_whitespace()).join(" ");
-    let (own, own_looks, is_ascii) = (plain(text), looks(text), text.is_ascii());
+    let own = plain(text);
+    let own_looks = looks(text);
+    let is_ascii = text.is_ascii();
 
     move |other| {
         let looks_alike = || looks(other).iter().any(|look| own_looks.contains(look));

@@ -112,11 +112,13 @@ impl Login<'_> {
 
     /// `None` if there is nothing to tell any more: the invitation has ended, or the user has no address.
     fn write_out(&self, letter: &Letter) -> Result<Option<Mail>> {
-        let (mut user, site) = (self.store.user(letter.user)?, self.settings);
+        let mut user = self.store.user(letter.user)?;
+        let site = self.settings;
         user.language = user.language.or_else(|| letter.language.clone());
 
         if let Some(device) = letter.device {
-            let (device, page) = (self.store.device(device)?, self.page());
+            let device = self.store.device(device)?;
+            let page = self.page();
             return Ok(device.and_then(|device| Mail::new_device(&user, &device, &page, site)));
         }
 

@@ -177,7 +177,8 @@ impl KnownApps {
 
     /// The applications whose tables have changed here, and whose change the registry has not taken.
     pub fn waiting(&self) -> Vec<String> {
-        let (mut tried, base) = (self.registry.clone(), self.base());
+        let mut tried = self.registry.clone();
+        let base = self.base();
         tried.take(&base, &self.read, self.is_new_here());
         let mut refused = changed(&base, &self.read);
         refused.retain(|id| self.registry.revives_a_secret(id, &base, &self.read));

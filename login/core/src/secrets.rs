@@ -209,7 +209,8 @@ impl Key {
 
     /// A nonce, and `plain` under AES-256-GCM with a key for this purpose.
     pub(crate) fn seal(&self, label: Label<'_>, purpose: &[&str], plain: &[u8]) -> Vec<u8> {
-        let (nonce, mut sealed) = (random::<NONCE_LEN>().0, plain.to_vec());
+        let nonce = random::<NONCE_LEN>().0;
+        let mut sealed = plain.to_vec();
         let tag = self
             .cipher(label, purpose)
             .seal_in_place_separate_tag(Nonce::from(&nonce), Aad::empty(), &mut sealed)
@@ -224,7 +225,8 @@ impl Key {
         sealed: &[u8],
     ) -> Option<Zeroizing<Vec<u8>>> {
         let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>()?;
-        let (cipher, mut plain) = (self.cipher(label, purpose), Zeroizing::new(sealed.to_vec()));
+        let cipher = self.cipher(label, purpose);
+        let mut plain = Zeroizing::new(sealed.to_vec());
         let opened = cipher.open_in_place(Nonce::from(nonce), Aad::empty(), &mut plain);
         let length = opened.ok()?.len();
         plain.truncate(length);

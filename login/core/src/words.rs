@@ -136,7 +136,8 @@ fn check(key: &str, text: &str) -> Result<(), String> {
         format!("there is no text {key:?}; /words/en.json at the portal has the keys")
     })?;
 
-    let (known, used) = (blanks(model), blanks(text));
+    let known = blanks(model);
+    let used = blanks(text);
     if !used.is_subset(&known) || text.matches('{').count() != text.matches('}').count() {
         return Err(format!("{key:?} can have only the blanks of {model:?}"));
     }

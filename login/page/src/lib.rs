@@ -83,7 +83,8 @@ pub fn token(
     pin: &Pin,
 ) -> Outcome<Enrolled> {
     let point = IdentityPoint::hash(SUITE, identity);
-    let (mut verified, mut wrong) = (Vec::new(), Vec::new());
+    let mut verified = Vec::new();
+    let mut wrong = Vec::new();
     let mut check = |sealed: &SealedShare| {
         open(key, sealed, &point)
             .inspect(|_| verified.push(sealed.dta.clone()))
@@ -100,7 +101,8 @@ pub fn token(
             shares,
         } => {
             // A vector that grows would leave copies of the shares behind.
-            let (mut good, mut commitments) = (Vec::with_capacity(shares.len()), Vec::new());
+            let mut good = Vec::with_capacity(shares.len());
+            let mut commitments = Vec::new();
             for NumberedShare { number, sealed } in shares {
                 match check(sealed) {
                     Ok(_) if good.iter().any(|(other, _)| other == number) => {}
@@ -154,7 +156,8 @@ pub fn device(
     let Some(Permit { day, permit }) = permit else {
         return Ok(Device::without_permit(&factors)?);
     };
-    let (day, permit) = (Day::new(day), &TimePermit::from_compressed(&permit.0)?);
+    let day = Day::new(day);
+    let permit = &TimePermit::from_compressed(&permit.0)?;
     Ok(Device::with_permit(&factors, &DatedPermit { day, permit })?)
 }
 

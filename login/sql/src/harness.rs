@@ -133,7 +133,8 @@ impl Cluster {
     /// Creates a standby, which follows this cluster once it is started. The primary knows it by the name "standby".
     pub fn standby(&self, port: u16) -> Self {
         let standby = Self::empty(port);
-        let (host, port) = (self.directory.path().display(), self.port);
+        let host = self.directory.path().display();
+        let port = self.port;
         standby.tool(
             "pg_basebackup",
             &format!("-D data -U postgres -h {host} -p {port} -R -c fast --no-sync"),
@@ -145,7 +146,8 @@ impl Cluster {
     /// Adds lines to `postgresql.conf`. They take effect at the next start.
     pub fn configure(&self, settings: &str) {
         let path = self.path("data/postgresql.conf");
-        let (host, port) = (self.directory.path().display(), self.port);
+        let host = self.directory.path().display();
+        let port = self.port;
         let mut file = File::options().append(true).open(path).unwrap();
         writeln!(
             file,
@@ -207,7 +209,8 @@ impl Cluster {
     }
 
     pub fn url(&self, database: &str) -> String {
-        let (host, port) = (self.directory.path().display(), self.port);
+        let host = self.directory.path().display();
+        let port = self.port;
         format!("postgres://dta@/{database}?host={host}&port={port}")
     }
 
@@ -302,10 +305,8 @@ impl Pooler {
 
         let directory = tempfile::TempDir::with_prefix_in("dta-pooler-", "/tmp").unwrap();
         own(directory.path(), 0o755);
-        let (here, there) = (
-            directory.path().display(),
-            cluster.directory.path().display(),
-        );
+        let here = directory.path().display();
+        let there = cluster.directory.path().display();
 
         let mut settings = format!(
             "[databases]\npooled = host={there} port={} dbname={database} user=dta\n[pgbouncer]\nunix_socket_dir = {here}\n\
@@ -321,10 +322,8 @@ impl Pooler {
         command
             .args(["-c", script, &program])
             .current_dir(&directory);
-        let (supervisor, began) = (
-            command.stdin(Stdio::piped()).spawn().unwrap(),
-            Instant::now(),
-        );
+        let supervisor = command.stdin(Stdio::piped()).spawn().unwrap();
+        let began = Instant::now();
 
         while UnixStream::connect(directory.path().join(".s.PGSQL.5432")).is_err() {
             let log = fs::read_to_string(directory.path().join("log")).unwrap_or_default();

@@ -26,7 +26,8 @@ fn every_page_says_what_happened_and_what_to_do_in_every_form() {
             about.means.ends_with('.') && !about.fixes.is_empty(),
             "{kind}"
         );
-        let (text, html) = (text(kind), html(kind));
+        let text = text(kind);
+        let html = html(kind);
         assert!(
             text.contains(about.means) && guide.contains(about.means),
             "{kind}"

@@ -68,7 +68,8 @@ pub(super) fn change(
     let path = named.canonicalize().map_err(cannot)?;
 
     let turn = take_turn_to_reload(common)?;
-    let (mut config, doubts) = (common.config()?, common.doubts_about_settings(None));
+    let mut config = common.config()?;
+    let doubts = common.doubts_about_settings(None);
 
     // Manual edits of the file take effect first. If they have a mistake, this change may be the fix.
     let reload = |config: &Config| ask::<()>(config, &Order::Reload);
@@ -168,7 +169,8 @@ pub(super) fn change(
 
 /// How this machine's tables differ from the applications in force.
 pub(super) fn compare_tables(common: &Common) -> Result<Comparison> {
-    let (_turn, config) = (take_turn(common)?, common.config()?);
+    let _turn = take_turn(common)?;
+    let config = common.config()?;
     match reach(common, &config)? {
         (Way::File(Some(error)), _) => Err(error),
         (Way::Database(loaded), _) => database::compare_tables(&loaded, warn),
@@ -181,7 +183,8 @@ pub(super) fn compare_tables(common: &Common) -> Result<Comparison> {
 
 /// Puts this machine's tables in force, unless their comparison is no longer the one that the operator has `seen`.
 pub(super) fn apply_tables(common: &Common, seen: Hash) -> Result {
-    let (_turn, config) = (take_turn(common)?, common.config()?);
+    let _turn = take_turn(common)?;
+    let config = common.config()?;
     let after = match reach(common, &config)? {
         (Way::File(Some(error)), _) => return Err(error),
         (Way::Database(loaded), _) => {
@@ -347,7 +350,9 @@ fn edited(text: &str, apps: &[App], id: &str, new: Option<&App>) -> Result<Strin
 /// Writes the keys that differ from `old`.
 fn write(table: &mut Table, old: &App, new: &App) -> Result {
     let keys = |app: &App| toml::Table::try_from(app).map_err(failed);
-    let (old, new, usual) = (keys(old)?, keys(new)?, keys(&App::default())?);
+    let old = keys(old)?;
+    let new = keys(new)?;
+    let usual = keys(&App::default())?;
 
     table.retain(|key, _| old.get(key) == new.get(key) || new.get(key) != usual.get(key));
     for key in base::config::field_names::<App>() {

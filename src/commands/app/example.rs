@@ -63,8 +63,8 @@ pub(super) fn run(args: ExampleArgs) -> Result {
         println!("open {}", party.address());
 
         loop {
-            let ((stream, _), party) =
-                (listener.accept().await.map_err(failed)?, Arc::clone(&party));
+            let (stream, _) = listener.accept().await.map_err(failed)?;
+            let party = Arc::clone(&party);
             tokio::spawn(async move { serve_one(stream, 0, |head, _| answer(&party, head)).await });
         }
     })?
@@ -113,7 +113,8 @@ async fn answer(party: &Party, head: Parts) -> Reply {
 }
 
 async fn welcome(party: &Party, entered: &Entered) -> Result<Reply> {
-    let (claims, mut logout) = (&entered.claims, party.logout(entered).await?);
+    let claims = &entered.claims;
+    let mut logout = party.logout(entered).await?;
     if claims.device_signature.is_some() {
         let [text, receipt] = [escape_lines(PAYMENT), escape(&entered.id_token.0)];
         let content = format!(

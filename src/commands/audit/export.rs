@@ -118,7 +118,8 @@ fn row(entry: &Entry<'_>) -> String {
         false => Value::Object(fields).to_string(),
     };
 
-    let (index, time) = (entry.index.to_string(), entry.time.to_string());
+    let index = entry.index.to_string();
+    let time = entry.time.to_string();
     csv::line([
         index.as_str(),
         &time,

@@ -69,7 +69,8 @@ pub(super) fn find(args: FindArgs) -> Result {
     });
 
     let mut entries = signed_entries(&log, &vkey, &args.shard, &args.seen)?;
-    let (mut found, mut commitment) = (Found::default(), Commitment::default());
+    let mut found = Found::default();
+    let mut commitment = Commitment::default();
     let mut bar = Bar::default();
     while let Some(entry) = next(&mut entries, &mut bar).map_err(refusal_with(&args.shard))? {
         commitment.look_at(&entry, &file.key);

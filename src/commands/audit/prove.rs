@@ -106,7 +106,8 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
     let text = input::PROOF.read(&args.proof)?;
 
     let refused = |error: ProofError| {
-        let (remedy, proof) = (error.remedy(), args.proof.display());
+        let remedy = error.remedy();
+        let proof = args.proof.display();
         let (exit, what) = match error {
             ProofError::OfGrowth | ProofError::OfEntry => {
                 (Exit::Usage, format!("{proof}: {error}"))
@@ -171,7 +172,8 @@ pub(super) fn check_proof(args: CheckProofArgs) -> Result {
 }
 
 fn compare(found: &Checkpoint, expected: &Checkpoint, path: &Path) -> Result {
-    let (found, expected) = (found.head(), expected.head());
+    let found = found.head();
+    let expected = expected.head();
     if found == expected {
         return Ok(());
     }

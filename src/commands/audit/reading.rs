@@ -32,7 +32,8 @@ pub(super) const OUTDATED: &str =
 
 /// Describes how far the `checkpoint` file lags behind.
 pub(super) fn said_of(outdated: &Outdated) -> String {
-    let (covers, newer) = (entries(outdated.covers), outdated.newer.display());
+    let covers = entries(outdated.covers);
+    let newer = outdated.newer.display();
     format!(
         "`checkpoint` covers {covers}, but {newer} covers {}",
         outdated.size
@@ -115,7 +116,8 @@ impl Read {
     }
 
     pub(super) fn print(&self) {
-        let (begin, head) = (self.begin, self.checkpoint.head());
+        let begin = self.begin;
+        let head = self.checkpoint.head();
         let read = entries(head.size - begin);
         println!("verified: {read} from {begin} on, exactly as signed");
         println!("signed:   {}, root {}", entries(head.size), head.root);

@@ -114,7 +114,8 @@ impl Source {
     fn introduce(&self) -> Result<(), VerifyError> {
         match self {
             Self::Verified(entries) => {
-                let (begin, head) = (entries.begin(), entries.checkpoint().head());
+                let begin = entries.begin();
+                let head = entries.checkpoint().head();
                 let said = format!(
                     "{} from {begin} on, exactly as signed, root {}",
                     words::entries(head.size - begin),
@@ -214,7 +215,8 @@ fn print(
     source: &mut Source,
     out: &mut impl Write,
 ) -> Result<(), ShowError> {
-    let (mut read, mut shown) = (0_u64, 0_u64);
+    let mut read = 0_u64;
+    let mut shown = 0_u64;
     // A checkpoint that was outdated from the start has already been reported.
     let was_outdated = source.outdated().is_some();
 

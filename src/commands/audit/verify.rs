@@ -222,7 +222,8 @@ fn witnessed(witness: &WitnessKey, seen: &[(PathBuf, Checkpoint)]) -> Result<Wit
         Error::new(Exit::Refused, format!("{}: {error}", path.display())).remedy_is(REMEDY)
     };
 
-    let (mut best, mut none): (Option<Witnessed>, _) = (None, None);
+    let mut best: Option<Witnessed> = None;
+    let mut none = None;
     // A holder's record is not a signed note.
     let notes = seen.iter().filter(|(_, seen)| !seen.note().is_empty());
     for (path, checkpoint) in notes {

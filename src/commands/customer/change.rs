@@ -31,7 +31,8 @@ pub(super) fn describe(report: &CustomerReport) -> String {
             info.commitment
         );
         if let Some(part) = part.filter(|_| *state != MasterKeyState::Retired) {
-            let (number, threshold) = (part.number, part.threshold);
+            let number = part.number;
+            let threshold = part.threshold;
             let stage = part.finished_at.map_or("NOT FINISHED", |_| "finished");
             text += &format!(
                 "    part {number} of a group in which {threshold} parties serve; its split is {stage}\n    split {}\n",

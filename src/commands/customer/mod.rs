@@ -390,7 +390,8 @@ fn list(socket: &SocketArgs) -> Result {
 
 /// Fetches and prints every page of a customer's revocations.
 fn revocations(socket: &SocketArgs, name: &str) -> Result {
-    let (mut all, mut after) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut after = None;
     let unnamed = loop {
         let name = name.to_owned();
         let page: RevocationList = socket.call(Op::Revocations { name, after })?;

@@ -170,7 +170,8 @@ fn loosened(old: &Policy, new: &Policy) -> Vec<(String, String)> {
     ];
 
     let rates = Operation::ALL.into_iter().flat_map(|operation| {
-        let (old, new) = (old.rate(operation), new.rate(operation));
+        let old = old.rate(operation);
+        let new = new.rate(operation);
         [
             ("per_minute", raised(old.per_minute(), new.per_minute())),
             ("burst", raised(old.burst(), new.burst())),

@@ -67,7 +67,8 @@ impl DeviceFile {
             source,
         })?;
         if stored.version != VERSION {
-            let (path, found) = (path.to_owned(), stored.version);
+            let path = path.to_owned();
+            let found = stored.version;
             return Err(FileError::Version { path, found });
         }
 

@@ -231,10 +231,8 @@ impl Portal {
         pins: &pin::Pins<'_>,
         request: Option<String>,
     ) -> Result<Accepted> {
-        let (next, purpose) = (
-            file.with_added_extension("next"),
-            Purpose::SignIn { request },
-        );
+        let next = file.with_added_extension("next");
+        let purpose = Purpose::SignIn { request };
         let moving: Moving = self.call("key", &stored.device).unwrap_or_default();
         let mut pin = pins.present()?;
         let mut wrong = 0;
@@ -291,10 +289,8 @@ impl Portal {
     fn prove(&mut self, stored: &Stored, pin: &Pin, purpose: Purpose) -> Result<Accepted> {
         let bytes = |secret: &Secret| Zeroizing::new(hex::decode(&secret.0).unwrap_or_default());
         let key = EcdsaKeyPair::from_pkcs8(&P256, &bytes(&stored.key)).map_err(failed)?;
-        let (token, identity) = (
-            Token::from_compressed(&bytes(&stored.token)).map_err(failed)?,
-            stored.device.identity(),
-        );
+        let token = Token::from_compressed(&bytes(&stored.token)).map_err(failed)?;
+        let identity = stored.device.identity();
 
         let permit: Option<Permit> = self.call("permit", &stored.device)?;
         let device = page::device(&identity, &token, pin, permit).map_err(failed)?;

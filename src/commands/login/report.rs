@@ -47,7 +47,8 @@ pub(crate) fn list(owners: &[Owner]) {
 }
 
 pub(crate) fn changes(before: &Owner, after: &Owner) {
-    let (old, new) = (&before.user, &after.user);
+    let old = &before.user;
+    let new = &after.user;
     let changes = old.changes_to(new);
     if old.email == new.email
         && before.address_source().is_some()
@@ -188,7 +189,8 @@ pub(crate) fn invitation(outcome: &Outcome, qr: bool) {
     }
 
     for one in &outcome.invitations {
-        let (name, until) = (&one.name, moment(one.expires));
+        let name = &one.name;
+        let until = moment(one.expires);
         let Some(url) = &one.url else {
             eprintln!(
                 "The invitation was sent to {}. It is valid until {until}.",

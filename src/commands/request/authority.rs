@@ -51,12 +51,12 @@ pub(super) fn run(args: &KeyArgs) -> Result {
     .map_err(failure::client)?;
 
     let needs = survey.usual_needs();
-    let (spare, mut absent) = (
-        survey.spare(&needs),
-        BTreeMap::from_iter(std::mem::take(&mut survey.absent)),
-    );
+    let spare = survey.spare(&needs);
+    let mut absent = BTreeMap::from_iter(std::mem::take(&mut survey.absent));
 
-    let (mut reports, mut findings, mut text) = (Vec::new(), Vec::new(), String::new());
+    let mut reports = Vec::new();
+    let mut findings = Vec::new();
+    let mut text = String::new();
     for (dta, customer, authority) in &called {
         let mut finding = absent.remove(dta).map(failure::client);
         if let Some(offer) = survey.offers.iter().find(|offer| offer.dta == *dta) {

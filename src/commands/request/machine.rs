@@ -209,7 +209,8 @@ fn write_pass(
         point: mpin::pass::Pass::new(&share, &permit.permit).to_compressed(),
     };
 
-    let (path, text) = (&pass_file(out, &pass.name), format!("{pass}\n"));
+    let path = &pass_file(out, &pass.name);
+    let text = format!("{pass}\n");
     if std::fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());
     }
@@ -297,7 +298,8 @@ impl MachineCommand {
 
         let (mut waiting, mut troubles) = self.gather(out)?;
         let public = self.checking_key(client, terms, key, &waiting);
-        let (identities, mut renewed) = (Vec::from_iter(waiting.keys().copied()), 0);
+        let identities = Vec::from_iter(waiting.keys().copied());
+        let mut renewed = 0;
         let mut is_unchecked = false;
 
         let fetching = async {
@@ -372,7 +374,8 @@ impl MachineCommand {
     /// Reads every machine's file, and removes the passes of those that are revoked. Also returns what is wrong, since one
     /// bad file must not let the other machines' passes run out.
     fn gather(&self, out: &Path) -> Result<(Waiting, Vec<String>)> {
-        let (mut waiting, mut troubles) = (Waiting::new(), Vec::new());
+        let mut waiting = Waiting::new();
+        let mut troubles = Vec::new();
         for name in self.names()? {
             match name.and_then(|name| Ok((self.read_current(&name)?, name))) {
                 Ok((Some((identity, current)), name)) => {
@@ -482,7 +485,8 @@ impl MachineCommand {
         });
 
         let name = |path: &PathBuf| {
-            let (stem, extension) = (path.file_stem()?.to_string_lossy(), path.extension()?);
+            let stem = path.file_stem()?.to_string_lossy();
+            let extension = path.extension()?;
             let misnamed = |why| failed(format!("{} gets no pass: {why}", path.display()));
             let read = || match extension == EXTENSION {
                 true => stem.parse().map_err(misnamed),

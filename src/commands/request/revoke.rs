@@ -280,7 +280,8 @@ fn report(
 }
 
 fn split<T>(answers: Vec<Answered<T>>) -> (Vec<(String, T)>, Option<ClientError>) {
-    let (mut done, mut first) = (Vec::new(), None);
+    let mut done = Vec::new();
+    let mut first = None;
     for (dta, answer) in answers {
         match answer {
             Ok(answer) => done.push((dta, answer)),

@@ -75,7 +75,8 @@ pub(super) fn client_share(args: &ClientShareArgs) -> Result {
     let identity = args.who.identity()?;
 
     let client = args.target.client()?;
-    let (which, source) = (args.key.which(), args.target.source());
+    let which = args.key.which();
+    let source = args.target.source();
     let issued: Issued<ClientShare> = match args.ticket.tickets()? {
         Some(tickets) => wait_naming(
             &client,
@@ -124,7 +125,8 @@ pub(super) fn time_permit(args: &TimePermitArgs) -> Result {
     check_identities(&args.identity)?;
 
     let client = args.target.client()?;
-    let (which, source) = (args.key.which(), args.target.source());
+    let which = args.key.which();
+    let source = args.target.source();
     let issued = match (args.ticket.tickets()?, &args.identity[..]) {
         (Some(tickets), [identity]) => wait_naming(
             &client,

@@ -48,7 +48,8 @@ pub fn permits(stand: &mut Stand, count: usize) -> Value {
 }
 
 fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
-    let (dta, (path, body)) = (&mut stand.dta, operation.request());
+    let dta = &mut stand.dta;
+    let (path, body) = operation.request();
     let draft = stand.customer.draft(dta, path, &body);
     assert_eq!(stand.customer.send(dta, &draft).status, 200);
     // A change returns only once the log is signed.
@@ -64,7 +65,8 @@ fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
         }
         entry.clone()
     }));
-    let (log, vkey) = (dta.arg("state/audit"), dta.arg("out/authority.vkey"));
+    let log = dta.arg("state/audit");
+    let vkey = dta.arg("out/authority.vkey");
     let verify = seconds(|| {
         dta.dta(&["audit", "verify", "--log", &log, "--vkey", &vkey])
             .ok()
@@ -113,11 +115,10 @@ fn customer(number: usize) -> NewCustomer {
 }
 
 fn sealing_key(dta: &Dta, state: &StateDir) -> SealingKey {
-    let (chain, passphrase) = (
-        state.chain(),
-        Passphrase::from_file(&dta.path("passphrase")).unwrap(),
-    );
-    let (mut collector, context) = (Collector::new(chain), SealContext::of(chain));
+    let chain = state.chain();
+    let passphrase = Passphrase::from_file(&dta.path("passphrase")).unwrap();
+    let mut collector = Collector::new(chain);
+    let context = SealContext::of(chain);
     for number in [1, 2] {
         let holder = HolderSecrets::open(&dta.holder_key(number), &passphrase).unwrap();
         let share = sharefile::open(&dta.share(number), &holder).unwrap();

@@ -95,7 +95,8 @@ impl Stand {
                 cpu_us(authority, "audit-"),
             ]
         };
-        let (before, began) = (read(), Instant::now());
+        let before = read();
+        let began = Instant::now();
         let mut millis: Vec<f64> = thread::scope(|scope| {
             let threads = Vec::from_iter(
                 work.iter_mut()
@@ -106,7 +107,8 @@ impl Stand {
                 .flat_map(|thread| thread.join().unwrap())
                 .collect()
         });
-        let (took, after) = (began.elapsed(), read());
+        let took = began.elapsed();
+        let after = read();
         let items = (millis.len() * operation.items()) as f64;
         let [proxy_us, authority_us, log_us] = [0, 1, 2].map(|at| {
             after[at]

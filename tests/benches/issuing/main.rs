@@ -107,7 +107,8 @@ impl Args {
 
     fn check(&self, pairs: &[Pair<'_>]) {
         let medians = medians(&self.rounds(pairs, Pair::measure), |check| check.ratio);
-        let (cost, against) = (medians[0], medians.get(1));
+        let cost = medians[0];
+        let against = medians.get(1);
         if self.json {
             return println!(
                 "{}",
@@ -131,7 +132,8 @@ impl Args {
         let measure = |stand: &Stand| stand.measure(operation, connections);
         let rounds = self.rounds(stands, measure);
         let medians = medians(&rounds, |cost: &Cost| cost.ratio);
-        let (cost, against) = (medians[0], medians.get(1));
+        let cost = medians[0];
+        let against = medians.get(1);
         if self.json {
             let mut row = json!({ "name": name, "connections": connections, "cost": cost });
             (row["against"], row["seconds"]) = (json!(against), seconds);

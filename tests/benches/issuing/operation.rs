@@ -110,10 +110,8 @@ impl Operation {
     /// Microseconds per item: hash to the curve, multiplication, and its part of one signature check. Excludes the
     /// proof and sealing.
     pub fn arithmetic(self) -> f64 {
-        let (secret, identity) = (
-            <MasterSecret>::random().unwrap(),
-            Identity::of_mpin_id(b"bench"),
-        );
+        let secret = <MasterSecret>::random().unwrap();
+        let identity = Identity::of_mpin_id(b"bench");
         let key = SigningKey::generate(Algorithm::Ed25519).unwrap();
         let signature = key.sign(&[7; 600]).unwrap();
         let check = median(|| key.verifying_key().verify(&[7; 600], &signature).unwrap());

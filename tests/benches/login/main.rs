@@ -179,14 +179,18 @@ fn median_of(loads: &[Load]) -> Load {
 fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load {
     let time = Duration::from_secs(args.seconds);
     let secret = <MasterSecret>::random().unwrap();
-    let (share, commitment) = (secret.server_share(), secret.commitment());
+    let share = secret.server_share();
+    let commitment = secret.commitment();
     let own_cpu = || {
         let time = clock_gettime(ClockId::ThreadCPUTime);
         time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
     };
-    let (before, began) = (scene.used(), Instant::now());
+    let before = scene.used();
+    let began = Instant::now();
     let caller = |(at, phone)| {
-        let (mut browser, mut count, mut pairings) = (scene.visitor(at), 0, Vec::new());
+        let mut browser = scene.visitor(at);
+        let mut count = 0;
+        let mut pairings = Vec::new();
         while began.elapsed() < time {
             once(scene, phone, &mut browser);
             if (at + count) % 16 == 0 {
@@ -209,7 +213,9 @@ fn load(scene: &Scene, args: &Args, (what, once): Work, at_once: usize) -> Load 
             .map(|one| one.join().unwrap())
             .unzip()
     });
-    let (count, pairings, after) = (counts.iter().sum(), pairings.concat(), scene.used());
+    let count = counts.iter().sum();
+    let pairings = pairings.concat();
+    let after = scene.used();
     let each = |after: f64, before: f64| (after - before) / count as f64;
     Load {
         what,
@@ -260,7 +266,8 @@ fn waits(scene: &Scene, devices: usize, only: &str) -> Vec<Wait> {
     let mut browser = Visitor::of(site);
     let wait = |(during, chore): (_, &(dyn Fn() + Sync))| {
         scene.peak_memory();
-        let (began, mut longest) = (Instant::now(), Duration::ZERO);
+        let began = Instant::now();
+        let mut longest = Duration::ZERO;
         std::thread::scope(|threads| {
             let chore = threads.spawn(chore);
             while !chore.is_finished() || longest.is_zero() {

@@ -43,15 +43,14 @@ pub struct Used {
 impl Scene {
     /// `against` is an earlier program, which serves in place of this one.
     pub fn new(against: Option<&Path>, database: &str, devices: usize, args: &Args) -> Self {
-        let (on_postgres, tls_port) = (
-            database != "sqlite",
-            (database == "postgres-tls").then(free_port),
-        );
+        let on_postgres = database != "sqlite";
+        let tls_port = (database == "postgres-tls").then(free_port);
         let mut site = LoginSite::prepare("https").with_postgres(on_postgres);
         if let Some(port) = tls_port {
             site.postgres = Some(cluster_with_tls(&site, port));
         }
-        let (library, count) = (site.path("syncs.so"), site.path("syncs"));
+        let library = site.path("syncs.so");
+        let count = site.path("syncs");
         compile("tests/benches/login/syncs.c", &library);
         fs::write(&count, [0; 8]).unwrap();
         fs::set_permissions(&count, fs::Permissions::from_mode(0o666)).unwrap();
@@ -74,7 +73,8 @@ impl Scene {
         if let Some(port) = tls_port {
             site.cluster()
                 .sql("postgres", &format!("ALTER ROLE dta PASSWORD '{PASSWORD}'"));
-            let (password, ca) = (site.path("db.password"), site.path("db.crt"));
+            let password = site.path("db.password");
+            let ca = site.path("db.crt");
             write_private(&password, PASSWORD);
             let url = format!("postgres://dta@localhost:{port}/login");
             site.configure(

@@ -64,7 +64,8 @@ fn the_largest_founding_and_reshare_sign_less_than_the_check_does() {
             "ceremony plan --authority {:a<64} --m {ALL} --domain-m {ALL} --hsm-config hsm/hsm.toml {more}",
             ""
         );
-        let (holders, domain) = (holders.planned_as("holder"), domain.planned_as("domain"));
+        let holders = holders.planned_as("holder");
+        let domain = domain.planned_as("domain");
         let written = rig.run(&[&begin, &holders, &domain, &approvers.planned_as("approver")]);
         rig.write("plan.toml", &written.ok());
     };

@@ -12,7 +12,8 @@ use crate::common::process::{Ran, Server};
 #[test]
 fn a_token_and_a_key_that_come_after_the_process_are_found() {
     let mut rig = Rig::deviant("");
-    let (tokens, away) = (rig.dta.hsm.token_directory(), rig.dta.path("away"));
+    let tokens = rig.dta.hsm.token_directory();
+    let away = rig.dta.path("away");
     rig.serve();
     rig.client().create_seal_key("late").unwrap();
     fs::rename(&tokens, &away).unwrap();

@@ -123,7 +123,8 @@ fn a_key_that_the_library_has_not_seen_yet_is_listed_found_and_destroyed() {
 fn a_bad_ciphertext_is_named_where_a_new_session_would_not_be_logged_in() {
     let mut rig = Rig::deviant(NETHSM);
     rig.serve();
-    let (client, label) = (&rig.client(), "seal");
+    let client = &rig.client();
+    let label = "seal";
     let seal = &SealKey::make(client, label, SealWay::RsaOaepSha1).unwrap();
     let key = SealKey {
         client,

@@ -28,7 +28,8 @@ impl Rig {
     pub(super) fn holds_the_pin_back(&self) {
         let refused = self.client().token_info().unwrap_err();
         assert!(refused.to_string().contains(HELD), "{refused}");
-        let (logins, starts) = (self.logins(), self.read("hsm/starts"));
+        let logins = self.logins();
+        let starts = self.read("hsm/starts");
         for _ in 0..3 {
             assert_eq!(self.client().token_info().unwrap_err(), refused);
         }

@@ -88,11 +88,9 @@ impl Rig {
             &rig.dta.path("deviant.so"),
         );
         rig.configure("module", &rig.dta.arg("deviant.so"));
-        let (before, memory, real) = (
-            rig.read("hsm/hsm.env"),
-            rig.dta.arg("hsm"),
-            softhsm_module().unwrap(),
-        );
+        let before = rig.read("hsm/hsm.env");
+        let memory = rig.dta.arg("hsm");
+        let real = softhsm_module().unwrap();
         rig.write(
             "hsm/hsm.env",
             &format!(

@@ -75,7 +75,8 @@ fn tls_is_post_quantum_also_for_a_client_that_would_offer_something_older_first(
         stream.write_all(b"GET / HTTP/1.1\r\n").unwrap();
         stream.conn.negotiated_key_exchange_group().unwrap().name()
     };
-    let (hybrid, classic) = (NamedGroup::X25519MLKEM768, NamedGroup::X25519);
+    let hybrid = NamedGroup::X25519MLKEM768;
+    let classic = NamedGroup::X25519;
     assert_eq!(agreed(&[hybrid, classic]), hybrid);
     assert_eq!(agreed(&[classic, hybrid]), hybrid);
     assert_eq!(agreed(&[classic]), classic);

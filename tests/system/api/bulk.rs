@@ -64,11 +64,13 @@ fn a_stream_comes_through_the_proxy_line_by_line_and_can_be_gone_on_with() {
 
 #[test]
 fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
-    let (alpha, beta) = (Dta::unlocked("alpha"), Dta::unlocked("beta"));
+    let alpha = Dta::unlocked("alpha");
+    let beta = Dta::unlocked("beta");
     let customer = Customer::of(&[&alpha, &beta], "acme");
     let list = people(300);
     write_private(&customer.path("ids.txt"), &list.join("\n"));
-    let (file, out) = (customer.arg("ids.txt"), customer.arg("permits.ndjson"));
+    let file = customer.arg("ids.txt");
+    let out = customer.arg("permits.ndjson");
     let fetch = || {
         let what = [
             "time-permit",
@@ -128,7 +130,8 @@ fn a_short_list_is_fetched_in_the_parts_that_the_policy_allows() {
     let customer = Customer::of(&[&dta], "acme");
     allow(&dta, &customer, "max_batch = 3\n");
     write_private(&customer.path("ids.txt"), &people(8).join("\n"));
-    let (file, out) = (customer.arg("ids.txt"), customer.arg("permits.ndjson"));
+    let file = customer.arg("ids.txt");
+    let out = customer.arg("permits.ndjson");
     let what = [
         "time-permit",
         "--from-file",

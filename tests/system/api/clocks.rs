@@ -105,7 +105,9 @@ fn given(answer: &Answer, day: &str) {
 fn a_request_at_midnight_gets_the_day_that_it_names_or_a_clear_refusal() {
     let mut evening = Evening::new("midnight");
     let alice = new_identity();
-    let (today, tomorrow, after) = (evening.day(0), evening.day(1), evening.day(7));
+    let today = evening.day(0);
+    let tomorrow = evening.day(1);
+    let after = evening.day(7);
     given(&evening.permit(&alice, &today), &today);
     given(&evening.permit(&alice, &tomorrow), &tomorrow);
     let early = evening.permit(&alice, &after);

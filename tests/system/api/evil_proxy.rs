@@ -155,7 +155,8 @@ fn a_proxy_in_other_hands_swaps_no_recipient_under_a_ticket() {
 fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
     let mut room = crate::api::tickets::Room::new(&["evil-answer"]);
     let evil = EvilProxy::of(&mut room.dtas[0]);
-    let (one, two) = (new_identity(), new_identity());
+    let one = new_identity();
+    let two = new_identity();
     let ask = |identity: &str| {
         let what = ["client-share", "--identity", identity, "--raw"];
         room.customer.request(&what)

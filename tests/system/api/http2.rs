@@ -207,7 +207,8 @@ fn a_body_of_another_length_than_was_said_is_refused() {
     let body = serde_json::json!({ "identity": identity });
     let outcome = |said: usize| {
         let draft = customer.draft(&dta, "/v1/client-shares", &body);
-        let (said, own) = (said.to_string(), dta.public_authority());
+        let said = said.to_string();
+        let own = dta.public_authority();
         let signature = customer.sign(&draft);
         let signature = signature
             .iter()

@@ -179,7 +179,8 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     dta.unlock(&[1, 2]);
     let _customer = Customer::of(&[&dta], "acme");
     let lift = Customer::of(&[], "lift");
-    let (public, file) = (lift.arg("customer.pub"), dta.arg("acme.key-order"));
+    let public = lift.arg("customer.pub");
+    let file = dta.arg("acme.key-order");
     let made = dta.operator(&[
         "customer", "key", "order", "acme", "--key", &public, "--role", "lift", "--out", &file,
     ]);
@@ -203,12 +204,11 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
         let said: serde_json::Value = serde_json::from_str(&said).unwrap();
         dta.arg(said["approval"].as_str().unwrap())
     };
-    let (xena, yves) = (
-        approve("xena", "acme.key-order", "."),
-        approve("yves", "acme.key-order", "."),
-    );
+    let xena = approve("xena", "acme.key-order", ".");
+    let yves = approve("yves", "acme.key-order", ".");
     let add = |approvals: &[&str], plan: &str, transcript: &str| {
-        let (plan, transcript) = (dta.arg(plan), dta.arg(transcript));
+        let plan = dta.arg(plan);
+        let transcript = dta.arg(transcript);
         let mut line = vec!["customer", "key", "add", "acme", "--order", &file];
         line.extend(["--plan", &plan, "--transcript", &transcript]);
         for approval in approvals {
@@ -221,7 +221,8 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
         let one_line = said.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(one_line.contains(expected), "{said}");
     };
-    let (plan, transcript) = ("plan.toml", "out/transcript.json");
+    let plan = "plan.toml";
+    let transcript = "out/transcript.json";
     refused(
         add(&[&xena], plan, transcript),
         "needs 2 approvals of this exact file but has 1 (xena)",

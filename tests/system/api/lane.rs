@@ -56,8 +56,10 @@ fn the_authority_checks_a_request_on_the_lane_like_any_other() {
         let body = json!({ "identity": new_identity() });
         customer.draft(&dta, "/v1/client-shares", &body)
     };
-    let (signed, other) = (draft(), draft());
-    let (fields, mut lane) = (customer.sign(&signed), open(&dta));
+    let signed = draft();
+    let other = draft();
+    let fields = customer.sign(&signed);
+    let mut lane = open(&dta);
     for (body, status, text) in [
         (&other.body, "401", "/problems/bad-signature"),
         (&signed.body, "200", "\"share\""),

@@ -130,7 +130,8 @@ fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
     let dta = Dta::unlocked("empty-policy");
     let customer = Customer::of(&[&dta], "acme");
     set(&dta, &customer, "operations = [\"time-permit\"]").ok();
-    let (kept, file) = (policy(&dta), customer.arg("policy.toml"));
+    let kept = policy(&dta);
+    let file = customer.arg("policy.toml");
     let empty: [&[u8]; 8] = [
         b"",
         b" \t\r\n\n",

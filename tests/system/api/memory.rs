@@ -65,10 +65,8 @@ fn large(customer: &Customer, dta: &Dta) -> (String, Vec<u8>) {
 fn bodies_of_a_flood_take_no_more_memory_than_they_may_and_another_customer_is_served() {
     let mut dta = Dta::unlocked("flood");
     dta.restart_proxy_with("request_memory_mib = 8\nbody_seconds = 60\n");
-    let (flood, other) = (
-        Customer::of(&[&dta], "flood"),
-        Customer::of(&[&dta], "other"),
-    );
+    let flood = Customer::of(&[&dta], "flood");
+    let other = Customer::of(&[&dta], "other");
     assert_eq!(other.client_share(&dta, &new_identity()).status, 200);
     let proxy = dta.proxy.as_ref().unwrap().id();
     let before = peak(proxy);
@@ -96,7 +94,8 @@ fn bodies_of_a_flood_take_no_more_memory_than_they_may_and_another_customer_is_s
         }
     }
     std::thread::sleep(Duration::from_secs(2));
-    let (mut refused, mut kept) = (0, 0);
+    let mut refused = 0;
+    let mut kept = 0;
     for connection in &mut open {
         connection
             .stream()
@@ -163,7 +162,8 @@ fn streams_of_a_proxy_in_other_hands_do_not_fill_the_authority() {
         let all = futures_util::future::join_all(count);
         let _ = tokio::time::timeout(Duration::from_secs(5), all).await;
     });
-    let (refused, grown) = (refused.into_inner(), (peak(authority) - before) / MIB);
+    let refused = refused.into_inner();
+    let grown = (peak(authority) - before) / MIB;
     println!(
         "4,000 bodies of 192 KiB that do not end: {refused} refused at once, the authority grew by {grown} MiB"
     );

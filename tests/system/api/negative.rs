@@ -149,7 +149,8 @@ fn misfit(case: (&str, &str, &str), answer: &Answer) -> Option<String> {
     }
     let fits = body.contains(&format!("\"/problems/{expect}\""))
         && answer.json()["detail"].as_str().unwrap().contains(detail);
-    let (status, said) = (answer.status, format!("{expect}, {detail}"));
+    let status = answer.status;
+    let said = format!("{expect}, {detail}");
     (!fits).then(|| format!("{name}: expected {said}; got {status} {body}"))
 }
 

@@ -119,10 +119,8 @@ fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
     let hosts = Hosts::new();
     let directory = tempfile::tempdir().unwrap();
     let pki = Pki::new(directory.path(), "link");
-    let (server, client) = (
-        ExtendedKeyUsagePurpose::ServerAuth,
-        ExtendedKeyUsagePurpose::ClientAuth,
-    );
+    let server = ExtendedKeyUsagePurpose::ServerAuth;
+    let client = ExtendedKeyUsagePurpose::ClientAuth;
     pki.write("authority", hosts.authority, server, Validity::Now);
     pki.write("proxy", "proxy-1.example", client, Validity::Now);
     let address = format!("{}:{}", hosts.authority, free_port());
@@ -211,15 +209,12 @@ fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
 #[test]
 fn both_sides_say_why_they_do_not_accept_each_other() {
     let directory = tempfile::tempdir().unwrap();
-    let (good, other) = (
-        Pki::new(directory.path(), "good"),
-        Pki::new(directory.path(), "other"),
-    );
-    let (server, client) = (
-        ExtendedKeyUsagePurpose::ServerAuth,
-        ExtendedKeyUsagePurpose::ClientAuth,
-    );
-    let (host, proxy) = ("127.0.0.1", "proxy-1.example");
+    let good = Pki::new(directory.path(), "good");
+    let other = Pki::new(directory.path(), "other");
+    let server = ExtendedKeyUsagePurpose::ServerAuth;
+    let client = ExtendedKeyUsagePurpose::ClientAuth;
+    let host = "127.0.0.1";
+    let proxy = "proxy-1.example";
     good.write("authority", host, server.clone(), Validity::Now);
     good.write("proxy", proxy, client.clone(), Validity::Now);
     other.write("proxy", proxy, client.clone(), Validity::Now);
@@ -283,16 +278,12 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
     };
 
     with_certificate("authority");
-    let (another, ours_another) = (
-        "its certificate comes from a different CA than ours",
-        "it reports that our certificate comes from a different CA than its own",
-    );
+    let another = "its certificate comes from a different CA than ours";
+    let ours_another = "it reports that our certificate comes from a different CA than its own";
     refused((&other, "proxy"), &good, another, ours_another);
     refused((&good, "proxy"), &other, ours_another, another);
-    let (expired, ours_expired) = (
-        "its certificate has expired",
-        "it reports that our certificate has expired or is not valid yet",
-    );
+    let expired = "its certificate has expired";
+    let ours_expired = "it reports that our certificate has expired or is not valid yet";
     refused((&good, "proxy-expired"), &good, expired, ours_expired);
     refused(
         (&good, "proxy-swapped"),

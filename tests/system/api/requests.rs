@@ -289,10 +289,8 @@ fn a_key_whose_id_begins_with_a_hyphen_is_revoked_by_that_id() {
     let key = std::iter::repeat_with(|| SigningKey::generate(Algorithm::Ed25519).unwrap())
         .find(|key| key.verifying_key().keyid().starts_with('-'))
         .unwrap();
-    let (keyid, public) = (
-        key.verifying_key().keyid(),
-        world.customer.arg("hyphen.pub"),
-    );
+    let keyid = key.verifying_key().keyid();
+    let public = world.customer.arg("hyphen.pub");
     std::fs::write(&public, key.verifying_key().to_pem()).unwrap();
     let customer = |more: &[&str]| {
         world

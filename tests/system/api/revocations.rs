@@ -21,7 +21,8 @@ fn world(name: &str) -> (Dta, Customer) {
 }
 
 fn register(dta: &Dta, customer: &Customer) {
-    let (public, lift) = (customer.arg("customer.pub"), customer.arg("second.pub"));
+    let public = customer.arg("customer.pub");
+    let lift = customer.arg("second.pub");
     let add = [
         "customer",
         "add",
@@ -58,7 +59,8 @@ fn revoke(dta: &Dta, customer: &Customer, body: &Value) -> Answer {
 #[test]
 fn a_revoked_identity_gets_no_permits_from_the_day_after_the_last_that_was_issued() {
     let (dta, customer) = world("revoke");
-    let (lost, other) = (new_identity(), new_identity());
+    let lost = new_identity();
+    let other = new_identity();
     assert_eq!(permit(&dta, &customer, &[&lost, &other], 0, 1).status, 200);
 
     let answer = revoke(&dta, &customer, &json!({ "identity": lost }));
@@ -107,7 +109,8 @@ fn a_revoked_identity_gets_no_permits_from_the_day_after_the_last_that_was_issue
 #[test]
 fn a_refusal_names_the_requested_day_even_after_a_restore_until_an_earlier_request() {
     let (mut dta, customer) = world("revoke-dated");
-    let (leaver, other) = (new_identity(), new_identity());
+    let leaver = new_identity();
+    let other = new_identity();
     backup(&dta, "one.backup").ok();
     assert_eq!(permit(&dta, &customer, &[&leaver], 0, 7).status, 200);
 
@@ -190,7 +193,8 @@ fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_rol
         let of = |entry: &&Value| entry["event"] == event;
         entries.iter().find(of).cloned().unwrap()
     };
-    let (revoked, lifted) = (of("identity-revoked"), of("revocation-lifted"));
+    let revoked = of("identity-revoked");
+    let lifted = of("revocation-lifted");
     assert_eq!(revoked["effective_from"], day(0));
     assert_eq!(revoked["identities"], lifted["identities"]);
     assert!(!revoked.to_string().contains(&lost), "only tags are logged");

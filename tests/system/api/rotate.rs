@@ -65,7 +65,8 @@ impl<'a> Device<'a> {
     }
 
     fn run(&self, arguments: &[&str], keys: &[&str]) -> Ran {
-        let (config, pin) = (self.customer.arg("customer.toml"), self.customer.arg("pin"));
+        let config = self.customer.arg("customer.toml");
+        let pin = self.customer.arg("pin");
         let fixed = [
             "--device",
             self.file.as_str(),
@@ -140,7 +141,8 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
         .request(&[&["server-share", "--out", &after], &new[..]].concat())
         .ok();
     let bob = Device::enroll(&customer, "bob", &new);
-    let (old_server, new_server) = (LoginServer::start(&before), LoginServer::start(&after));
+    let old_server = LoginServer::start(&before);
+    let new_server = LoginServer::start(&after);
     let old = ["--together", "before"];
     alice.login(&old_server, &old).ok();
     bob.login(&new_server, bob.keys).ok();

@@ -136,7 +136,8 @@ struct Moments {
 
 impl Moments {
     fn new() -> Self {
-        let (dice, round) = (Dice::new(), 0);
+        let dice = Dice::new();
+        let round = 0;
         Self { dice, round }
     }
 
@@ -178,7 +179,9 @@ fn a_disk_that_is_full_at_any_write_of_a_rotation_leaves_the_keys_of_before_or_t
     let mut cramped = Cramped::new("rotating");
     let mut writes = cramped.rotate();
     let mut moments = Moments::new();
-    let (mut not_done, mut done, mut unlogged) = (0, 0, 0);
+    let mut not_done = 0;
+    let mut done = 0;
+    let mut unlogged = 0;
     while let Some(at) = moments.next(writes) {
         cramped.take_back();
         let before = cramped.keys();
@@ -222,7 +225,9 @@ fn a_disk_that_is_full_at_any_write_of_a_retirement_leaves_the_key_in_service_or
     let (ran, mut writes) = cramped.retire_at(NEVER);
     ran.ok();
     let mut moments = Moments::new();
-    let (mut not_done, mut done, mut unlogged) = (0, 0, 0);
+    let mut not_done = 0;
+    let mut done = 0;
+    let mut unlogged = 0;
     while let Some(at) = moments.next(writes) {
         cramped.rotate();
         let before = cramped.keys();
@@ -260,7 +265,8 @@ fn a_disk_that_is_full_at_any_write_of_a_retirement_leaves_the_key_in_service_or
 fn was_signed(cramped: &Cramped, event: &str) -> bool {
     let entries = cramped.solo.dta.audit_entries();
     let last = |event: &str| entries.iter().rfind(|entry| entry["event"] == event);
-    let (start, change) = (last("start").unwrap(), last(event).unwrap());
+    let start = last("start").unwrap();
+    let change = last(event).unwrap();
     let signed = start["unsigned"].as_u64().unwrap_or(u64::MAX);
     change["generation"] == start["generation"] && change["index"].as_u64().unwrap() < signed
 }

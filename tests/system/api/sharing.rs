@@ -119,7 +119,8 @@ fn one_address_holds_its_part_of_the_memory_for_strangers_and_another_is_answere
     let mut dta = Dta::unlocked("strangers");
     // Strangers get 256 KiB. An unsigned request holds 32 KiB until its reply is sent.
     dta.restart_proxy_with("request_memory_mib = 1\n");
-    let (crowd, other) = ([127, 0, 0, 2], [127, 0, 0, 3]);
+    let crowd = [127, 0, 0, 2];
+    let other = [127, 0, 0, 3];
     let answer = |source| {
         let mut connection = Connection::open_from(source, &dta.ca_pem, dta.port).unwrap();
         connection.exchange(GET_AUTHORITY, b"").unwrap()

@@ -68,7 +68,8 @@ impl Room {
 
     /// As the device: without the customer's signing key.
     pub(crate) fn redeem(&self, what: &[&str], file: &str) -> crate::common::process::Ran {
-        let (tickets, key) = (self.customer.arg(file), self.customer.arg("device.hpke"));
+        let tickets = self.customer.arg(file);
+        let key = self.customer.arg("device.hpke");
         let config = self.customer.arg("device.toml");
         let by = [
             "--ticket",
@@ -224,7 +225,8 @@ fn pages_of_registered_origins_may_redeem_tickets_and_no_others() {
     let file = policy.display().to_string();
     let set = ["customer", "policy", "set", "acme", "--file", &file];
     room.dtas[0].operator(&set).ok();
-    let (good, evil) = ("https://app.example", "https://evil.example");
+    let good = "https://app.example";
+    let evil = "https://evil.example";
     let identity = new_identity();
 
     let mut preflight = room.draft(&identity);

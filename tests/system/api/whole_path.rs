@@ -131,10 +131,8 @@ fn the_combined_share_is_the_sum_of_the_shares_of_each_d_ta() {
 #[test]
 fn two_customers_have_independent_master_secrets() {
     let dta = Dta::unlocked("apart");
-    let (acme, other) = (
-        Customer::of(&[&dta], "acme"),
-        Customer::of(&[&dta], "other"),
-    );
+    let acme = Customer::of(&[&dta], "acme");
+    let other = Customer::of(&[&dta], "other");
     let identity = new_identity();
     let share =
         |customer: &Customer| customer.client_share(&dta, &identity).json()["share"].clone();
@@ -146,7 +144,8 @@ fn two_customers_have_independent_master_secrets() {
 fn a_proof_is_in_version_2_only_for_a_request_that_prefers_it() {
     let dta = Dta::unlocked("proofs");
     let customer = Customer::of(&[&dta], "acme");
-    let (identity, today) = (new_identity(), crate::api::requests::day(0));
+    let identity = new_identity();
+    let today = crate::api::requests::day(0);
     let share = json!({ "identity": identity, "proof": true });
     let permits = json!({ "identities": [identity], "from": today, "days": 2, "proof": true });
     for (path, body, at) in [

@@ -231,7 +231,8 @@ fn a_shard_of_another_log_or_a_missing_one_says_nothing_of_the_log() {
     let other = Node::of_authority(8);
     let sign = |text: &[u8]| other.sign(text);
     drop(audit::Log::create(&desk.path("other"), &other.key, Options::default(), sign).unwrap());
-    let (node, directory) = (Node::new(), desk.path("three"));
+    let node = Node::new();
+    let directory = desk.path("three");
     let sign = |text: &[u8]| node.sign(text);
     let log = audit::Log::create(&directory, &node.key, Options::default(), sign).unwrap();
     for _ in 0..3 {
@@ -441,7 +442,8 @@ fn a_damaged_entry_is_named_with_its_journal_in_words_and_in_json() {
 #[test]
 fn an_older_checkpoint_in_the_log_is_said_and_no_later_entry_is_called_signed() {
     let desk = Desk::new();
-    let (node, directory) = (Node::new(), desk.path("two"));
+    let node = Node::new();
+    let directory = desk.path("two");
     let sign = |text: &[u8]| node.sign(text);
     let log = audit::Log::create(&directory, &node.key, Options::default(), sign).unwrap();
     let append = |entries: usize| {

@@ -123,7 +123,8 @@ fn refusals_before_a_valid_signature_are_counted_not_logged_one_by_one() {
 fn a_proof_is_made_from_the_log_and_checked_without_it() {
     let mut dta = Dta::unlocked("proved");
     let customer = Customer::of(&[&dta], "acme");
-    let (log, vkey) = (dta.arg("state/audit"), dta.arg("out/authority.vkey"));
+    let log = dta.arg("state/audit");
+    let vkey = dta.arg("out/authority.vkey");
     let old = dta.path("old.checkpoint");
     std::fs::copy(dta.path("state/audit/checkpoint"), &old).unwrap();
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
@@ -142,7 +143,8 @@ fn a_proof_is_made_from_the_log_and_checked_without_it() {
         .iter()
         .find(|entry| entry["event"] == "client-share")
         .unwrap();
-    let (index, proof) = (share["index"].to_string(), dta.arg("share.tlog-proof"));
+    let index = share["index"].to_string();
+    let proof = dta.arg("share.tlog-proof");
     prove(&["--entry", &index], &proof).ok();
     let said = check(&["--proof", &proof]).ok();
     assert!(
@@ -155,7 +157,8 @@ fn a_proof_is_made_from_the_log_and_checked_without_it() {
     let said = prove(&["--entry", "99999"], &dta.arg("none")).failed(4);
     assert!(said.contains("which do not include entry 99999"), "{said}");
 
-    let (since, grown) = (old.display().to_string(), dta.arg("grown"));
+    let since = old.display().to_string();
+    let grown = dta.arg("grown");
     prove(&["--since", &since], &grown).ok();
     let said = check(&["--proof", &grown, "--since", &since]).ok();
     assert!(said.starts_with("proved: the log of "), "{said}");
@@ -205,11 +208,9 @@ fn a_log_that_a_failed_write_blocked_is_not_opened_until_a_person_clears_it() {
         );
     }
     dta.audit_verify().ok();
-    let (log, vkey, anchor) = (
-        dta.arg("state/audit"),
-        dta.arg("out/authority.vkey"),
-        dta.arg("anchor"),
-    );
+    let log = dta.arg("state/audit");
+    let vkey = dta.arg("out/authority.vkey");
+    let anchor = dta.arg("anchor");
     let unblock = || {
         dta.dta(&[
             "audit", "unblock", "--log", &log, "--vkey", &vkey, "--anchor", &anchor,
@@ -241,7 +242,8 @@ fn no_share_that_a_client_received_lacks_its_entry_whenever_the_authority_is_kil
             dta.unlock(&[1, 2]);
         }
         let mut authority = dta.authority.take().unwrap();
-        let (dta, customer) = (&dta, &customer);
+        let dta = &dta;
+        let customer = &customer;
         std::thread::scope(|scope| {
             let ask = || {
                 let mut nonces = Vec::new();

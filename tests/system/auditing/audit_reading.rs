@@ -32,11 +32,9 @@ fn show(dta: &Dta, what: &[&str]) -> Vec<Value> {
 }
 
 fn export(dta: &Dta, out: &str, what: &[&str]) -> Ran {
-    let (log, vkey, out) = (
-        dta.arg("state/audit"),
-        dta.arg("out/authority.vkey"),
-        dta.arg(out),
-    );
+    let log = dta.arg("state/audit");
+    let vkey = dta.arg("out/authority.vkey");
+    let out = dta.arg(out);
     let common = [
         "audit", "export", "--log", &log, "--vkey", &vkey, "--out", &out,
     ];
@@ -62,10 +60,8 @@ fn entries_are_shown_by_time_customer_event_outcome_and_holder() {
     assert_eq!(names(&two), ["start", "stop"]);
 
     let time = refused[0]["time"].as_str().unwrap();
-    let (before, after) = (
-        show(&dta, &["--until", time]),
-        show(&dta, &["--since", time]),
-    );
+    let before = show(&dta, &["--until", time]);
+    let after = show(&dta, &["--since", time]);
     assert_eq!(before.len() + after.len(), all.len());
     assert_eq!(after[0]["index"], refused[0]["index"]);
     assert!(show(&dta, &["--until", "2020-01-01"]).is_empty());
@@ -109,7 +105,8 @@ fn a_log_that_is_followed_shows_what_is_issued_from_then_on() {
 #[test]
 fn with_the_verifier_key_nothing_is_shown_before_all_of_it_is_verified() {
     let (dta, _, _) = with_a_past("verified");
-    let (log, vkey) = (dta.arg("state/audit"), dta.arg("out/authority.vkey"));
+    let log = dta.arg("state/audit");
+    let vkey = dta.arg("out/authority.vkey");
     let shown = |more: &[&str]| dta.dta(&[&["audit", "show", "--log", &log], more].concat());
     let plain = shown(&[]);
     assert!(
@@ -223,7 +220,8 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     use std::os::unix::fs::PermissionsExt;
     let mut dta = Dta::unlocked("searched");
     let customer = Customer::of(&[&dta], "acme");
-    let (identity, stranger) = (new_identity(), new_identity());
+    let identity = new_identity();
+    let stranger = new_identity();
     for _ in 0..2 {
         assert_eq!(customer.client_share(&dta, &identity).status, 200);
     }
@@ -261,7 +259,8 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     dta.authority.as_mut().unwrap().terminate();
     assert!(!dta.authority_log().contains(&secret));
 
-    let (log, vkey) = (dta.arg("state/audit"), dta.arg("out/authority.vkey"));
+    let log = dta.arg("state/audit");
+    let vkey = dta.arg("out/authority.vkey");
     let find = |key: &str, more: &[&str]| {
         let common = [
             "audit", "find", "--log", &log, "--vkey", &vkey, "--key", key,

@@ -14,7 +14,9 @@ use crate::common::process::Ran;
 use crate::common::{Dta, copy_directory};
 
 fn report(dta: &Dta, log: &str, out: &str, more: &[&str]) -> Ran {
-    let (log, vkey, out) = (dta.arg(log), dta.arg("out/authority.vkey"), dta.arg(out));
+    let log = dta.arg(log);
+    let vkey = dta.arg("out/authority.vkey");
+    let out = dta.arg(out);
     let common = [
         "audit", "report", "--log", &log, "--vkey", &vkey, "--out", &out,
     ];
@@ -55,7 +57,8 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
 
     let entries = dta.audit_entries();
     let day = |entry: &serde_json::Value| entry["time"].as_str().unwrap()[..10].to_owned();
-    let (first, last) = (day(&entries[0]), day(&entries[entries.len() - 1]));
+    let first = day(&entries[0]);
+    let last = day(&entries[entries.len() - 1]);
     let period = ["--from", &first, "--to", &last];
     let said = report(&dta, "state/audit", "month.html", &period).ok();
     assert!(
@@ -331,7 +334,8 @@ fn in_a_browser(page: &Path, directory: &Path, arguments: &[String]) -> String {
 /// Headless Chromium renders and prints the page, without running scripts or making requests.
 fn a_browser_shows(page: &Path, directory: &Path) {
     let run = |arguments: &[String]| in_a_browser(page, directory, arguments);
-    let (picture, paper) = (directory.join("page.png"), directory.join("page.pdf"));
+    let picture = directory.join("page.png");
+    let paper = directory.join("page.pdf");
     run(&[
         "--window-size=1100,2400".to_owned(),
         format!("--screenshot={}", picture.display()),

@@ -6,11 +6,9 @@ use crate::common::{Dta, copy_directory};
 
 /// `dta audit witness cosign` with the test's keys.
 fn cosign(dta: &Dta, out: &str, source: &[&str]) -> Ran {
-    let (witness, vkey, out) = (
-        dta.arg("witness"),
-        dta.arg("out/authority.vkey"),
-        dta.arg(out),
-    );
+    let witness = dta.arg("witness");
+    let vkey = dta.arg("out/authority.vkey");
+    let out = dta.arg(out);
     let common = [
         "audit",
         "witness",
@@ -58,11 +56,9 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
     dta.authority.as_mut().unwrap().terminate();
     // As at an air-gapped site: a checkpoint and a proof go in, and a cosigned checkpoint comes out.
-    let (first, vkey, proof) = (
-        dta.arg("first"),
-        dta.arg("out/authority.vkey"),
-        dta.arg("proof"),
-    );
+    let first = dta.arg("first");
+    let vkey = dta.arg("out/authority.vkey");
+    let proof = dta.arg("proof");
     let checkpoint = dta.arg("state/audit/checkpoint");
     let said = cosign(&dta, "second", &["--checkpoint", &checkpoint]).failed(4);
     assert!(said.contains("there is no proof that the log of"), "{said}");

@@ -20,7 +20,8 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     std::fs::write(dta.path("kept-note"), note.unwrap()).unwrap();
 
     let verify = |dta: &Dta| {
-        let (log, key) = (dta.arg("state/audit"), dta.arg("out/authority.vkey"));
+        let log = dta.arg("state/audit");
+        let key = dta.arg("out/authority.vkey");
         let memory = seen.display().to_string();
         dta.dta(&[
             "audit", "verify", "--log", &log, "--vkey", &key, "--seen", &memory,
@@ -99,7 +100,8 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_customer_and_by_whoever_gets_its_c
     }
     let seen = kept.display().to_string();
     let verify = |dta: &Dta| {
-        let (log, key) = (dta.arg("state/audit"), dta.arg("out/authority.vkey"));
+        let log = dta.arg("state/audit");
+        let key = dta.arg("out/authority.vkey");
         dta.dta(&[
             "audit", "verify", "--log", &log, "--vkey", &key, "--seen", &seen,
         ])

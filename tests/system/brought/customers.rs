@@ -185,7 +185,8 @@ fn requests_go_through_https_proxy_and_a_connection_that_went_silent_is_given_up
     let dta = Dta::unlocked("tunnel");
     let customer = Customer::of(&[&dta], "acme");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, port) = (listener.local_addr().unwrap(), dta.port);
+    let address = listener.local_addr().unwrap();
+    let port = dta.port;
     let ask = |exceptions: &str| {
         customer.sh(&format!("unset https_proxy no_proxy; HTTPS_PROXY=http://me:word@{address} NO_PROXY={exceptions} dta request key"))
     };
@@ -218,7 +219,8 @@ fn requests_go_through_https_proxy_and_a_connection_that_went_silent_is_given_up
 fn relay(mut client: TcpStream, port: u16, is_lost: impl Fn() -> bool) -> std::io::Result<()> {
     let mut server = TcpStream::connect(("127.0.0.1", port))?;
     client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
-    let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+    let mut from = server.try_clone()?;
+    let mut to = client.try_clone()?;
     thread::spawn(move || std::io::copy(&mut from, &mut to));
     let mut piece = [0; 4096];
     while let length @ 1.. = std::io::Read::read(&mut client, &mut piece)? {

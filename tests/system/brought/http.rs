@@ -76,7 +76,8 @@ fn a_missing_or_double_host_is_refused_and_the_log_has_the_id_of_the_reply() {
 #[test]
 fn a_ticket_is_taken_with_alg_ed25519_a_lower_case_scheme_and_a_charset() {
     let dta = Dta::unlocked("jose");
-    let (identity, recipient) = (new_identity(), "09".repeat(32));
+    let identity = new_identity();
+    let recipient = "09".repeat(32);
     let made = dta.sh(&format!("dta request new-key --out a.key >&2; dta customer add a --key a.pub --role ticket --key-file a.key >customer.toml
         dta request ticket --identity {identity} --recipient {recipient} --out ticket >&2; cat ticket")).ok();
     let key = client::config::read_signing_key(&dta.path("a.key")).unwrap();

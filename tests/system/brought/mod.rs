@@ -75,7 +75,8 @@ fn quoted(text: &str) -> String {
 /// Rewrites `file` in each way, and expects `run` to give the same result as for the clean file.
 #[track_caller]
 fn same_result(file: &Path, ways: fn(&str) -> Saved, run: impl Fn() -> Ran) {
-    let (text, clean) = (std::fs::read_to_string(file).unwrap(), run().ok());
+    let text = std::fs::read_to_string(file).unwrap();
+    let clean = run().ok();
     assert!(!clean.is_empty());
     for (way, bytes) in ways(&text) {
         std::fs::write(file, bytes).unwrap();

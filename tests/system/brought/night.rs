@@ -14,7 +14,8 @@ fn unlock_without_flags_says_who_asks_and_offers_the_files_at_home() {
     says(&status, "accepted  1 night-holder-1\n");
     dta.sh("mkdir -p .home/keys; mv $SHARE2 holders/*-2.holder .home/keys")
         .ok();
-    let (home, socket) = (dta.arg(".home"), dta.arg("operator.sock"));
+    let home = dta.arg(".home");
+    let socket = dta.arg("operator.sock");
     let mut terminal = dta.on_terminal_with(
         "vt100",
         &["unlock"],

@@ -10,7 +10,8 @@ fn each_sample_and_the_doctor_say_where_relative_paths_lead() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/samples");
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path().canonicalize().unwrap();
-    let (etc, mut files) = (here.join("etc"), Vec::new());
+    let etc = here.join("etc");
+    let mut files = Vec::new();
     std::fs::create_dir(&etc).unwrap();
     let sh = |script: &str| -> Ran { shell(&here, script).output().unwrap().into() };
     for (role, start, first_needed) in [

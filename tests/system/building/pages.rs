@@ -164,7 +164,8 @@ fn press_the_button(room: &Room, site: &Site) -> String {
         String::from_utf8(output.unwrap().stdout).unwrap()
     };
     let known: Vec<_> = room.dtas.iter().map(key_hash).collect();
-    let (port, profile) = (free_port(), site.files.join("profile"));
+    let port = free_port();
+    let profile = site.files.join("profile");
     let mut command = Command::new(crate::common::process::chromium());
     command
         .args(["--headless=new", "--disable-gpu", "--no-first-run"])
@@ -212,10 +213,8 @@ fn press_the_button(room: &Room, site: &Site) -> String {
 #[test]
 fn a_browser_redeems_tickets_across_origins_if_the_page_is_of_a_registered_one() {
     let room = room();
-    let (site, stranger) = (
-        Site::start(&room, "customer.toml"),
-        Site::start(&room, "customer.toml"),
-    );
+    let site = Site::start(&room, "customer.toml");
+    let stranger = Site::start(&room, "customer.toml");
     let policy = room.customer.path("policy.toml");
     std::fs::write(&policy, format!("origins = [{:?}]\n", site.origin())).unwrap();
     for dta in &room.dtas {

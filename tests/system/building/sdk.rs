@@ -12,7 +12,8 @@ use crate::common::process::run_program;
 
 #[test]
 fn the_rust_example_of_the_api_guide_enrols_a_device_at_two_d_tas() {
-    let (alpha, beta) = (Dta::unlocked("sdk-one"), Dta::unlocked("sdk-two"));
+    let alpha = Dta::unlocked("sdk-one");
+    let beta = Dta::unlocked("sdk-two");
     let customer = Customer::of(&[&alpha, &beta], "acme");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let config = customer.path("customer.toml");
@@ -42,10 +43,8 @@ fn the_rust_code_in_the_api_guide_is_that_of_the_example() {
             .join(name);
         std::fs::read_to_string(path).unwrap()
     };
-    let (guide, example) = (
-        read("reference/building/clients.md"),
-        read("examples/request.rs"),
-    );
+    let guide = read("reference/building/clients.md");
+    let example = read("examples/request.rs");
     let mut shown = guide.split("```rust\n").skip(1).peekable();
     assert!(shown.peek().is_some(), "the guide shows Rust");
     for block in shown {

@@ -184,7 +184,8 @@ fn answers(stream: &mut TcpStream) -> bool {
 
 #[test]
 fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them() {
-    let (one, two) = (Dta::unlocked("one"), Dta::unlocked("two"));
+    let one = Dta::unlocked("one");
+    let two = Dta::unlocked("two");
     let fleet = Fleet::of(&[&one, &two]);
     for name in ["broker", "a.plant", "b.plant", "stranger"] {
         fleet.add(name);
@@ -342,7 +343,8 @@ fn a_damaged_pass_or_an_absent_web_server_leaves_a_tunnel_its_last_good_pass() {
     let [broker, mut sensor] = fleet.connect(None);
     let is_stale = |end: &End| end.get("/metrics").contains("stale{role=\"tunnel\"} 1");
     let good = fleet.read("passes/a.plant.pass");
-    let (head, others) = (&good[..good.len() - 97], fleet.read("passes/broker.pass"));
+    let head = &good[..good.len() - 97];
+    let others = fleet.read("passes/broker.pass");
     fleet.write(
         "passes/a.plant.pass",
         &format!("{head}{}", others.rsplit('/').next().unwrap()),

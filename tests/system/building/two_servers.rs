@@ -92,7 +92,8 @@ fn two_servers_with_the_shares_of_two_d_tas_log_a_device_in_and_lock_it() {
 fn two_servers_with_two_parts_of_three_log_a_device_in_and_lock_it() {
     let [one, two, three] = ["one", "two", "three"].map(Dta::unlocked);
     let customer = Customer::of(&[&one, &two], "shop");
-    let (members, section) = ([&one, &two, &three], customer.section(&three));
+    let members = [&one, &two, &three];
+    let section = customer.section(&three);
     customer.split(&members, &["--threshold", "2", "--new", "--add", &section]);
     customer.finish_split(&members);
     logs_in_mistypes_and_is_locked(&customer, [(&three, "3/1"), (&one, "1/3")]);

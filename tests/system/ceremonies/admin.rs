@@ -24,7 +24,8 @@ pub fn founded(name: &str) -> Dta {
     std::fs::create_dir(dta.path("admin-1")).unwrap();
     for index in 1..=HOLDERS.len() {
         let name = dta.dealt(&format!("{admin}-1-{index}-1.share"));
-        let (from, to) = (dta.path(&name), dta.path(&name.replace("out/", "admin-1/")));
+        let from = dta.path(&name);
+        let to = dta.path(&name.replace("out/", "admin-1/"));
         std::fs::rename(from, to).unwrap();
     }
     dta
@@ -85,10 +86,8 @@ fn run_ceremony(dta: &Dta, more: &[&str]) -> Ran {
 
 /// `dta ceremony admin COMMAND` on this D-TA.
 pub fn admin(dta: &Dta, command: &str, more: &[&str]) -> Ran {
-    let (state, hsm) = (
-        dta.arg("state"),
-        dta.hsm.config_path().display().to_string(),
-    );
+    let state = dta.arg("state");
+    let hsm = dta.hsm.config_path().display().to_string();
     let fixed = [
         "ceremony",
         "admin",
@@ -303,7 +302,8 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     }
     let plan = std::fs::read_to_string(dta.path("next.toml")).unwrap();
     std::fs::write(dta.path("next.toml"), plan + &approvers).unwrap();
-    let (plan, out) = (dta.arg("next.toml"), dta.arg("admin-2"));
+    let plan = dta.arg("next.toml");
+    let out = dta.arg("admin-2");
     let approve = |name: &str| {
         let key = dta.arg(&format!("{name}.holder"));
         let approve = ["ceremony", "approve", &plan, "--holder-key", &key, "--json"];
@@ -409,7 +409,8 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
     write_holder(&zoe, &dta.path("."), &passphrase);
     write("both.toml", &["ann", "cleo", "zoe"]);
     write("one.toml", &["ann", "zoe"]);
-    let (both, one) = (dta.arg("both.toml"), dta.arg("one.toml"));
+    let both = dta.arg("both.toml");
+    let one = dta.arg("one.toml");
 
     // Checking the plan alone does not consult the admin set.
     dta.dta(&["ceremony", "check", &both]).ok();
@@ -463,12 +464,11 @@ pub fn mode(path: &Path) -> u32 {
 #[test]
 fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
     let dta = founded("paper");
-    let (mut people, scan) = (
-        with_shares(&dta, &["ann", "bea"], "admin-1"),
-        dta.arg("scan.txt"),
-    );
+    let mut people = with_shares(&dta, &["ann", "bea"], "admin-1");
+    let scan = dta.arg("scan.txt");
     let renew = |copy: &str| {
-        let (onto, back) = (format!("{copy}=paper"), format!("{copy}={scan}"));
+        let onto = format!("{copy}=paper");
+        let back = format!("{copy}={scan}");
         let more = [
             "--out",
             &dta.arg("admin-2"),

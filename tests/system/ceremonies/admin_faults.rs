@@ -78,7 +78,8 @@ impl Office {
 
     /// The whole command line, with the shares of ann and bea in these directories.
     fn line(&self, command: &str, shares: &[&str], more: &[&str]) -> Vec<String> {
-        let (state, hsm) = (self.dta.arg("state"), self.dta.hsm.config_path());
+        let state = self.dta.arg("state");
+        let hsm = self.dta.hsm.config_path();
         let hsm = hsm.display().to_string();
         let mut line: Vec<String> = ["ceremony", "admin", command].map(String::from).into();
         let mut flag = |name: &str, value: String| line.extend([name.to_owned(), value]);
@@ -105,7 +106,8 @@ impl Office {
     }
 
     fn reset(&self) -> Vec<String> {
-        let (out, pin) = (self.dta.arg("admin-2"), self.dta.arg("new-pin"));
+        let out = self.dta.arg("admin-2");
+        let pin = self.dta.arg("new-pin");
         self.line(
             "reset-pin",
             &["admin-1"],

@@ -79,7 +79,8 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
 
     // For absent holders, the shares are written but nobody opens them.
     write_next_plan(&dta, "strangers.toml", &["xena", "yves", "zoe"]);
-    let (plan, out) = (dta.arg("strangers.toml"), dta.arg("admin-2"));
+    let plan = dta.arg("strangers.toml");
+    let out = dta.arg("admin-2");
     let flags = ["--plan", &plan, "--out", &out];
     let said = admin(&dta, "renew", &[&flags[..], &words(&people)].concat()).failed(4);
     let said = Vec::from_iter(said.split_whitespace()).join(" ");
@@ -132,7 +133,8 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
     assert!(!dta.path("new-pin").exists(), "no HSM has this user PIN");
 
     // The others go on without her. Their key files are not called after them, and are offered in turn.
-    let (bea, cleo) = (share("bea"), share("cleo"));
+    let bea = share("bea");
+    let cleo = share("cleo");
     let mut again = [&reset[..], &["--share", &bea, "--share", &cleo]].concat();
     let keys = [("bea.holder", "one.age"), ("cleo.holder", "two.age")];
     for (usual, other) in keys {
@@ -170,7 +172,8 @@ fn settled(dta: &Dta) -> (String, u64) {
 
 /// `dta ceremony admin ...` on a terminal.
 fn at_the_terminal(dta: &Dta, words: &[&str]) -> Pty {
-    let (state, hsm) = (dta.arg("state"), dta.hsm.config_path());
+    let state = dta.arg("state");
+    let hsm = dta.hsm.config_path();
     let hsm = hsm.display().to_string();
     let (command, more) = words.split_first().unwrap();
     let machine = ["--state-dir", &state, "--hsm-config", &hsm];

@@ -19,7 +19,8 @@ fn asking(name: &str) -> Dta {
 }
 
 fn line(dta: &Dta, more: &[&str]) -> Vec<String> {
-    let (request, out) = (dta.arg("request.txt"), dta.arg("answer.txt"));
+    let request = dta.arg("request.txt");
+    let out = dta.arg("answer.txt");
     let [key, share] = [dta.holder_key(1), dta.share(1)].map(|path| path.display().to_string());
     let fixed = [
         "answer",
@@ -146,14 +147,13 @@ fn the_name_of_a_d_ta_in_these_sentences_begins_no_block() {
 
 #[test]
 fn one_more_hsm_is_answered_with_the_reviewed_plan_only() {
-    let (mut dta, second) = (Dta::found("planned", 1, 1), started_hsm());
+    let mut dta = Dta::found("planned", 1, 1);
+    let second = started_hsm();
     dta.start();
     dta.unlock(&[1]);
-    let (socket, plan, other) = (
-        second.socket().display().to_string(),
-        dta.arg("hsm.plan"),
-        dta.arg("other.plan"),
-    );
+    let socket = second.socket().display().to_string();
+    let plan = dta.arg("hsm.plan");
+    let other = dta.arg("other.plan");
     let text = dta
         .operator(&["hsm", "plan", "--add", "--hsm-socket", &socket])
         .ok();
@@ -248,7 +248,8 @@ fn one_passphrase_answers_an_unlock_a_reshare_and_a_change_of_hsms() {
     let [north, west] = with_the_holder_of(&east, ["north", "west"]);
     north.unlock(&[1]);
     west.unlock(&[1]);
-    let (hsm_plan, reshare_plan) = (west.arg("hsm.plan"), north.arg("reshare.plan"));
+    let hsm_plan = west.arg("hsm.plan");
+    let reshare_plan = north.arg("reshare.plan");
     let second = started_hsm();
     let socket = second.socket().display().to_string();
     std::fs::write(

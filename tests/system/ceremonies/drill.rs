@@ -518,7 +518,8 @@ fn a_copy_on_paper_under_a_pin_is_drilled_without_anybody_being_asked() {
     let pin = SharePin::from_file(&dta.path("pin")).unwrap();
     let sealed = Protection::KeyAndPin(&holder.public().recipient, &pin);
     let page = Page::seal_weakly(share.share(), 2, sealed).unwrap();
-    let (scan, key) = (dta.arg("scan"), dta.holder_key(1).display().to_string());
+    let scan = dta.arg("scan");
+    let key = dta.holder_key(1).display().to_string();
     std::fs::write(&scan, page.qr_text()).unwrap();
 
     let with_pin = |pin: &str| {

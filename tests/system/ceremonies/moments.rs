@@ -146,10 +146,8 @@ fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
     });
     dta.unlock(&[1, 2]);
     for name in ["acme", "other"] {
-        let (key, public) = (
-            dta.arg(&format!("{name}.key")),
-            dta.arg(&format!("{name}.pub")),
-        );
+        let key = dta.arg(&format!("{name}.key"));
+        let public = dta.arg(&format!("{name}.pub"));
         run(&["request", "new-key", "--out", &key], &[]).ok();
         dta.operator(&["customer", "add", name, "--key", &public])
             .ok();

@@ -26,7 +26,8 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
     let mut dta = Dta::found("silent", 1, 1);
     dta.start();
     dta.unlock(&[1]);
-    let (backup, socket) = (dta.arg("one.backup"), dta.arg("operator.sock"));
+    let backup = dta.arg("one.backup");
+    let socket = dta.arg("operator.sock");
     dta.operator(&["backup", "--out", &backup]).ok();
     let hash = dta.operator(&["ceremony", "reshare", "--hash"]).ok();
     let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
@@ -122,10 +123,8 @@ fn with_non_interactive_an_operator_who_joins_a_split_is_asked_for_nothing() {
     let [east, north] = ["east", "north"].map(Dta::unlocked);
     let customer = Customer::of(&[&east, &north], "acme");
     let words = customer.order_split(&["--new"]);
-    let (parties, socket) = (
-        customer.parties(&[&east, &north]),
-        east.arg("operator.sock"),
-    );
+    let parties = customer.parties(&[&east, &north]);
+    let socket = east.arg("operator.sock");
     let mut join = vec!["customer", "join", "acme", "--socket", &socket];
     join.extend(parties.iter().map(String::as_str));
     names_the_flag(&east, &join, "--words");
@@ -174,11 +173,9 @@ fn with_non_interactive_nothing_is_asked_and_the_missing_flag_is_named() {
     let mut dta = Dta::found("mute", 1, 1);
     dta.start();
     write_private(&dta.path("pin"), PIN);
-    let (share, key, socket) = (
-        dta.share(1).display().to_string(),
-        dta.key_name(1),
-        dta.arg("operator.sock"),
-    );
+    let share = dta.share(1).display().to_string();
+    let key = dta.key_name(1);
+    let socket = dta.arg("operator.sock");
     let hsm = dta.hsm.config_path().display().to_string();
     let pinned = dta.arg("pinned");
     std::fs::create_dir(&pinned).unwrap();

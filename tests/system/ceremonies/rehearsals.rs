@@ -90,7 +90,8 @@ fn a_signal_after_a_passphrase_was_typed_ends_a_rehearsal_and_nothing_is_left() 
 #[test]
 fn what_a_killed_rehearsal_left_is_removed_by_the_next_and_what_is_in_use_is_not() {
     let dta = planned("killed");
-    let (temporary, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let temporary = tempfile::tempdir().unwrap();
+    let elsewhere = tempfile::tempdir().unwrap();
     let place = temporary.path();
     std::fs::write(elsewhere.path().join("kept"), "").unwrap();
     symlink(elsewhere.path(), place.join("dta-rehearsal-link")).unwrap();

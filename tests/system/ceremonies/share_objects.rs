@@ -96,12 +96,14 @@ fn with_duplicates(name: &str) -> Dta {
 #[test]
 fn a_duplicate_set_has_pins_of_its_own_and_counts_once() {
     let mut dta = with_duplicates("dupes");
-    let (first, second) = (share(&dta, 1, 1), share(&dta, 1, 2));
+    let first = share(&dta, 1, 1);
+    let second = share(&dta, 1, 2);
     let inspect = |path: &Path| {
         let said = as_holder(&dta, 1, &["holder", "inspect", &text(path), "--json"], &[]).ok();
         serde_json::from_str::<serde_json::Value>(&said).unwrap()
     };
-    let (one, two) = (inspect(&first), inspect(&second));
+    let one = inspect(&first);
+    let two = inspect(&second);
     assert_eq!((&one["pin"], &one["copy"]), (&false.into(), &1.into()));
     assert_eq!((&two["pin"], &two["copy"]), (&true.into(), &2.into()));
     assert_eq!(
@@ -181,7 +183,8 @@ fn a_share_on_paper_unlocks_and_a_mangled_word_is_named() {
     assert!(said.contains("is the page itself, not a scan"), "{said}");
     assert!(!page.exists());
     // The scan comes after the page was written, as scans do.
-    let (place, scan) = (page.parent().unwrap(), dta.path("scan.txt"));
+    let place = page.parent().unwrap();
+    let scan = dta.path("scan.txt");
     with_a_scanner(place, &scan, |page| page, || read_back(&scan)).ok();
     assert!(page.with_extension("html").exists());
 

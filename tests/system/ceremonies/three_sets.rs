@@ -59,8 +59,10 @@ pub fn planned(name: &str) -> Dta {
 
 /// Founds what [`planned`] has planned.
 pub fn found(dta: &Dta) -> Ran {
-    let (config, so_pin) = (dta.hsm.config_path(), dta.hsm.so_pin_path());
-    let (config, so_pin) = (config.display().to_string(), so_pin.display().to_string());
+    let config = dta.hsm.config_path();
+    let so_pin = dta.hsm.so_pin_path();
+    let config = config.display().to_string();
+    let so_pin = so_pin.display().to_string();
     let mut run = vec![
         "ceremony",
         "run",

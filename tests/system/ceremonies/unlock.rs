@@ -142,8 +142,10 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
     let mut dta = Dta::found("reported", 1, 1);
     dta.start();
     let asked = |dta: &Dta| {
-        let (share, key) = (dta.share(1), dta.holder_key(1));
-        let (share, key) = (share.display().to_string(), key.display().to_string());
+        let share = dta.share(1);
+        let key = dta.holder_key(1);
+        let share = share.display().to_string();
+        let key = key.display().to_string();
         let unlock = ["unlock", "--share", &share, "--holder-key", &key, "--json"];
         let passphrase = ["--passphrase-file", &dta.arg("passphrase")];
         let ran = dta.operator(&[&unlock[..], &passphrase].concat());

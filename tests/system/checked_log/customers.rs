@@ -464,7 +464,8 @@ fn a_running_client_keeps_in_memory_what_a_full_disk_cannot_take() {
     fetch_on_a_full_disk(&mut dta);
     dta.fork();
     assert!(fetch().unwrap_err().is_a_contradiction());
-    let (entries, fork) = (dta.audit_entries().len(), acme.evidence(&dta).join("fork"));
+    let entries = dta.audit_entries().len();
+    let fork = acme.evidence(&dta).join("fork");
     assert!(fetch().unwrap_err().is_a_contradiction());
     assert_eq!((dta.audit_entries().len(), fork.exists()), (entries, false));
 
@@ -503,7 +504,8 @@ fn a_page_that_cannot_be_read_silences_no_alarm_of_an_earlier_page() {
     dta.start_authority();
     dta.unlock(&[1]);
     dta.sign_all();
-    let (proxy, pages) = (EvilProxy::of(&mut dta), AtomicUsize::new(0));
+    let proxy = EvilProxy::of(&mut dta);
+    let pages = AtomicUsize::new(0);
     proxy.begin(Mischief::ChangeReply(Box::new(move |reply| {
         let is_a_page = String::from_utf8_lossy(reply.body()).contains("\"nonce\"");
         if is_a_page && pages.fetch_add(1, Ordering::Relaxed) > 0 {

@@ -167,8 +167,10 @@ impl Life {
     }
 
     fn split(&mut self) {
-        let (site, third) = (&self.site, LoginSite::found_dta("three"));
-        let (key, customer) = (format!("{ETC}/customer.key"), &site.customer);
+        let site = &self.site;
+        let third = LoginSite::found_dta("three");
+        let key = format!("{ETC}/customer.key");
+        let customer = &site.customer;
         // The split goes by `customer.toml`, which therefore becomes the verifier's own.
         customer
             .sh(&format!(
@@ -182,7 +184,8 @@ impl Life {
             ))
             .ok();
         self.site.start_verifier();
-        let (site, section) = (&self.site, self.site.customer.section(&third));
+        let site = &self.site;
+        let section = self.site.customer.section(&third);
         let split = |flags: &str| site.run(&format!("request split --no-wait --json {flags}"));
         let ordered = split(&format!(
             "--threshold 2 --add {section} --server-share {ETC}/server-share"
@@ -262,7 +265,8 @@ impl Life {
         dta.sh("rm -rf night.backup saved; dta backup --out night.backup")
             .ok();
         lose_the_disk(dta);
-        let (saved, name) = (dta.arg("saved"), dta.name.clone());
+        let saved = dta.arg("saved");
+        let name = dta.name.clone();
         let log: &[&str] = if has_its_log {
             &["--audit", &saved]
         } else {

@@ -64,11 +64,9 @@ impl Dta {
     fn archive(&self) {
         let key = std::fs::read_to_string(self.path("out/authority.vkey")).unwrap();
         std::fs::create_dir_all(self.path("archive")).unwrap();
-        let (log, to, all) = (
-            self.path("state/audit"),
-            self.path("archive"),
-            "9000-01-01T00:00:00.000Z".parse().ok(),
-        );
+        let log = self.path("state/audit");
+        let to = self.path("archive");
+        let all = "9000-01-01T00:00:00.000Z".parse().ok();
         let archived =
             auditor::archive(&log, &key.trim().parse().unwrap(), &to, all, None).unwrap();
         assert!(archived.iter().any(|shard| shard.removed));

@@ -117,7 +117,8 @@ fn cosigns_through_a_restart_and_a_new_shard_and_refuses_a_fork(
 fn a_follower_has_a_witness_cosign_until_the_log_forks() {
     let (mut dta, acme) = site();
     dta.sh("dta audit witness new-key --name witness.example/one --out witness; cp witness/witness.vkey .").ok();
-    let (listener, directory) = (TcpListener::bind("127.0.0.1:0").unwrap(), dta.path("."));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let directory = dta.path(".");
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || serve(&directory, &listener));
     says(
@@ -143,7 +144,8 @@ fn a_follower_has_a_witness_cosign_until_the_log_forks() {
 #[test]
 #[ignore = "needs litewitness and witnessctl on the PATH"]
 fn litewitness_cosigns_until_the_log_forks() {
-    let ((mut dta, acme), port) = (site(), free_port());
+    let (mut dta, acme) = site();
+    let port = free_port();
     let start = |script: &str, log| Server::start(shell(&dta.path("."), script), &dta.path(log));
     let mut agent = start("exec ssh-agent -D -a agent.sock", "agent.log");
     agent.wait_until("listening", || dta.path("agent.sock").exists());

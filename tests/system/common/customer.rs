@@ -211,7 +211,9 @@ pub fn head(draft: &Draft, fields: &[(String, String)]) -> String {
         Some(query) => format!("{}?{query}", draft.path),
         None => draft.path.clone(),
     };
-    let (method, host, length) = (draft.method, &draft.public_authority, draft.body.len());
+    let method = draft.method;
+    let host = &draft.public_authority;
+    let length = draft.body.len();
     let mut head =
         format!("{method} {target} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n");
     for (name, value) in fields {

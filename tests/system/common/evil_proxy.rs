@@ -108,7 +108,8 @@ fn acceptor(dta: &Dta) -> TlsAcceptor {
 
 async fn serve(listener: TcpListener, tls: TlsAcceptor, state: Arc<State>) {
     while let Ok((stream, _)) = listener.accept().await {
-        let (tls, state) = (tls.clone(), Arc::clone(&state));
+        let tls = tls.clone();
+        let state = Arc::clone(&state);
         tokio::spawn(async move {
             let Ok(stream) = tls.accept(stream).await else {
                 return;

@@ -119,7 +119,8 @@ fn compile_with(source: &str, library: &Path, flags: &[&str]) {
 
 /// Restarts a `dta hsm` behind the module, so that [`kill_at_work`] can see its calls.
 pub fn watch_calls(hsm: &mut SoftHsm) {
-    let (real, module) = (softhsm_module().unwrap(), hsm.directory().join("hsm.so"));
+    let real = softhsm_module().unwrap();
+    let module = hsm.directory().join("hsm.so");
     let flag = format!("-DMODULE={real:?}");
     compile_with("tests/system/faults/hsm.c", &module, &[&flag]);
     let own = std::fs::read_to_string(hsm.config_path()).unwrap();

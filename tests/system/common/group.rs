@@ -14,7 +14,8 @@ impl Customer {
 
     /// The same, in files of another name.
     pub fn section_as(&self, dta: &Dta, stem: &str) -> String {
-        let (ca, public) = (format!("{stem}-ca.pem"), self.arg("customer.pub"));
+        let ca = format!("{stem}-ca.pem");
+        let public = self.arg("customer.pub");
         write_private(&self.path(&ca), &dta.ca_pem);
         let added = dta.operator(&[
             "customer",

@@ -45,7 +45,8 @@ impl LoginSite {
     /// Everything but the service itself.
     pub fn prepare(scheme: &str) -> Self {
         let dtas = ["one", "two"].map(Self::found_dta);
-        let (customer, port) = (Customer::of(&[&dtas[0], &dtas[1]], "login"), free_port());
+        let customer = Customer::of(&[&dtas[0], &dtas[1]], "login");
+        let port = free_port();
         let site = Self {
             verifier: None,
             portal: None,
@@ -102,8 +103,9 @@ impl LoginSite {
     }
 
     pub fn running(mut self) -> Self {
-        let (environment, directory, mut flags) =
-            (self.environment(), self.path("."), String::new());
+        let environment = self.environment();
+        let directory = self.path(".");
+        let mut flags = String::new();
         if let Some(cluster) = &mut self.postgres {
             // The server may run as another user, and reads the clock here.
             fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).unwrap();
@@ -227,10 +229,8 @@ impl LoginSite {
     /// The whole replies of verifier and portal.
     pub fn monitored(&self, path: &str) -> [String; 2] {
         self.monitors.map(|port| {
-            let (mut stream, mut reply) = (
-                TcpStream::connect(("127.0.0.1", port)).unwrap(),
-                String::new(),
-            );
+            let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+            let mut reply = String::new();
             write!(stream, "GET {path} HTTP/1.1\r\n\r\n").unwrap();
             stream.read_to_string(&mut reply).unwrap();
             reply

@@ -17,7 +17,8 @@ pub struct Machine {
 
 impl Machine {
     pub fn join(site: &LoginSite, root: &str) -> Self {
-        let (port, tls) = (free_port(), site.path(ETC).join("tls"));
+        let port = free_port();
+        let tls = site.path(ETC).join("tls");
         fs::create_dir(site.path(root)).unwrap();
         site.run(&format!(
             "setup login --root {root} --join {ETC} --listen 127.0.0.1:{port} --tls-cert {0}.pem --tls-key {0}.key",
@@ -42,10 +43,8 @@ impl Machine {
     /// Starts what is not running.
     pub fn start(&mut self, site: &LoginSite) {
         for (at, role) in ["verifier", "portal"].into_iter().enumerate() {
-            let (config, log) = (
-                self.config(role),
-                site.path(&format!("{}/{role}.log", self.root)),
-            );
+            let config = self.config(role);
+            let log = site.path(&format!("{}/{role}.log", self.root));
             self.servers[at].get_or_insert_with(|| {
                 Server::start(
                     site.command(&site.program, &format!("{role} --config {config}")),
@@ -53,7 +52,8 @@ impl Machine {
                 )
             });
         }
-        let (port, portal) = (self.port, self.servers[1].as_mut().unwrap());
+        let port = self.port;
+        let portal = self.servers[1].as_mut().unwrap();
         portal.wait_until("listening", || {
             std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
         });

@@ -364,7 +364,8 @@ impl Dta {
 
     /// The same with another verifier key.
     pub fn audit_verify_with(&self, vkey: &str) -> Ran {
-        let (log, key) = (self.arg("state/audit"), self.arg(vkey));
+        let log = self.arg("state/audit");
+        let key = self.arg(vkey);
         self.dta(&["audit", "verify", "--log", &log, "--vkey", &key])
     }
 
@@ -482,7 +483,8 @@ pub fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("a writable directory");
     for entry in std::fs::read_dir(from).expect("a readable directory") {
         let entry = entry.expect("a readable directory");
-        let (source, target) = (entry.path(), to.join(entry.file_name()));
+        let source = entry.path();
+        let target = to.join(entry.file_name());
         if source.is_dir() {
             copy_directory(&source, &target);
         } else {

@@ -43,36 +43,28 @@ impl Phone {
 
     /// The page's three calls. `request` is an application's.
     pub fn sign_in(&self, browser: &mut Visitor, request: Option<&str>) -> Step<Value> {
-        let (identity, permit) = (
-            self.name.identity(),
-            api(browser, "permit", &json!(self.name))?,
-        );
+        let identity = self.name.identity();
+        let permit = api(browser, "permit", &json!(self.name))?;
         let mut device = self.device.lock().unwrap();
         device.take_if(|(known, _)| *known != permit);
         let (_, device) = device.get_or_insert_with(|| {
-            let (pin, dated) = (
-                Pin::new(PIN.parse().unwrap()).unwrap(),
-                serde_json::from_value(permit.clone()).unwrap(),
-            );
+            let pin = Pin::new(PIN.parse().unwrap()).unwrap();
+            let dated = serde_json::from_value(permit.clone()).unwrap();
             (
                 permit.clone(),
                 page::device(&identity, &self.token, &pin, dated).unwrap(),
             )
         });
         let pass = device.begin().unwrap();
-        let (u, purpose) = (
-            Hex(pass.u().to_compressed()),
-            json!({ "to": "sign-in", "request": request }),
-        );
+        let u = Hex(pass.u().to_compressed());
+        let purpose = json!({ "to": "sign-in", "request": request });
         let begun = api(
             browser,
             "begin",
             &json!({ "device": self.name, "purpose": purpose, "day": permit["day"], "u": u }),
         )?;
-        let (login, y): (_, Hex<32>) = (
-            begun["login"].as_str().unwrap(),
-            begun["y"].as_str().unwrap().parse().unwrap(),
-        );
+        let login = begun["login"].as_str().unwrap();
+        let y: Hex<32> = begun["y"].as_str().unwrap().parse().unwrap();
         let mut finish = json!({ "login": login });
         if begun["takes_proof"] == true {
             finish["proof"] = json!(Hex(pass.proof(login.as_bytes()).to_bytes()));

@@ -19,7 +19,8 @@ impl Search {
     /// A search for these strings, each at least 16 bytes long.
     #[track_caller]
     pub fn new<T: AsRef<[u8]>>(strings: &[T]) -> Self {
-        let (mut written, mut meanings) = (Vec::new(), Vec::new());
+        let mut written = Vec::new();
+        let mut meanings = Vec::new();
         for bytes in strings.iter().map(AsRef::as_ref) {
             assert!(bytes.len() >= 16, "{} is too short", hex::encode(bytes));
             for (form, text) in forms(bytes) {

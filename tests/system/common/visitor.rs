@@ -106,10 +106,8 @@ impl Visitor {
                 Err(reply)
             }
         };
-        let (permit, x) = (
-            unless_refused(self.api("permit", device))?,
-            login::random::<64>(),
-        );
+        let permit = unless_refused(self.api("permit", device))?;
+        let x = login::random::<64>();
         let prove = |begun: &Value| {
             let request = json!({ "prove": { "identity": identity, "token": stored["token"], "pin": pin, "permit": permit, "x": x, "y": begun["y"], "login": begun["login"] } });
             hex::encode(page::answer(request.to_string().as_bytes()).unwrap())
@@ -119,10 +117,8 @@ impl Visitor {
             "begin",
             &json!({ "device": device, "purpose": purpose, "day": permit["day"], "u": u }),
         ))?;
-        let (mut v, [login, y]) = (
-            prove(&begun),
-            ["login", "y"].map(|name| begun[name].as_str().unwrap()),
-        );
+        let mut v = prove(&begun);
+        let [login, y] = ["login", "y"].map(|name| begun[name].as_str().unwrap());
         let proof = v.split_off(u.len());
         let key = EcdsaKeyPair::from_pkcs8(
             &ECDSA_P256_SHA256_FIXED_SIGNING,

@@ -123,7 +123,8 @@ fn every_case_of_the_availability_guide_keeps_the_client_share_and_the_server_sh
             std::fs::copy(dta.path(&file), other.path(&file)).unwrap();
         }
     }
-    let (identity, three) = (new_identity(), [east, north, west]);
+    let identity = new_identity();
+    let three = [east, north, west];
 
     let newcomer = Customer::of(&three, "newcomer");
     let before = shares(&newcomer, &identity);

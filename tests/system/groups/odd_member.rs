@@ -74,9 +74,11 @@ struct World {
 
 #[test]
 fn a_member_with_any_one_setting_wrong_fails_no_request_and_is_named() {
-    let (world, mut dice) = (World::new(), Dice::new());
+    let world = World::new();
+    let mut dice = Dice::new();
     let mut below = |bound: usize| usize::try_from(dice.below(bound as u64)).unwrap();
-    let (mut left, mut turns) = (MENDABLE.to_vec(), Vec::new());
+    let mut left = MENDABLE.to_vec();
+    let mut turns = Vec::new();
     while !left.is_empty() {
         turns.push((left.swap_remove(below(left.len())), below(3)));
     }
@@ -84,10 +86,8 @@ fn a_member_with_any_one_setting_wrong_fails_no_request_and_is_named() {
     turns.extend(LASTING.map(|setting| (setting, last)));
 
     world.a_generous_member_raises_no_limit(world.members()[last]);
-    let (config, is_over) = (
-        Config::load(&world.site.path("customer.toml")).unwrap(),
-        AtomicBool::new(false),
-    );
+    let config = Config::load(&world.site.path("customer.toml")).unwrap();
+    let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let _over = Raise(&is_over);
         scope.spawn(|| keep_asking(config, &is_over));
@@ -141,12 +141,11 @@ fn day(ahead: u64) -> PermitDate {
 
 impl World {
     fn new() -> Self {
-        let (site, three) = (LoginSite::start(), LoginSite::found_dta("three"));
+        let site = LoginSite::start();
+        let three = LoginSite::found_dta("three");
         let members = [&site.dtas[0], &site.dtas[1], &three];
-        let (section, share) = (
-            site.customer.section(&three),
-            site.customer.arg("etc/dta/login/server-share"),
-        );
+        let section = site.customer.section(&three);
+        let share = site.customer.arg("etc/dta/login/server-share");
         site.customer.split(
             &members,
             &[
@@ -316,7 +315,8 @@ impl World {
 
     /// Returns the notes.
     fn renew(&self) -> String {
-        let (last_day, ran) = (day(2), self.fleet.run("machine renew --json"));
+        let last_day = day(2);
+        let ran = self.fleet.run("machine renew --json");
         let notes = ran.stderr.clone();
         let report: Value = serde_json::from_str(&ran.ok()).unwrap();
         let is_last_day = |day: &PermitDate| report["last_day"] == day.to_string();

@@ -86,15 +86,17 @@ fn permit(customer: &Customer, identity: &str) -> Ran {
 
 #[test]
 fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() {
-    let (east, north, west) = (Dta::unlocked("east"), solo("north"), solo("west"));
-    let (customer, all) = (
-        Customer::of(&[&east, &north], "acme"),
-        [&east, &north, &west],
-    );
-    let (identity, section) = (new_identity(), customer.section(&west));
+    let east = Dta::unlocked("east");
+    let north = solo("north");
+    let west = solo("west");
+    let customer = Customer::of(&[&east, &north], "acme");
+    let all = [&east, &north, &west];
+    let identity = new_identity();
+    let section = customer.section(&west);
     let before = issued(&customer, "customer.toml", &identity);
     customer.sh("dta request server-share --out server.share; dta request server-share --dta east --out half").ok();
-    let (share, half) = (customer.arg("server.share"), customer.arg("half"));
+    let share = customer.arg("server.share");
+    let half = customer.arg("half");
     let flags = [
         "--threshold",
         "2",
@@ -414,15 +416,11 @@ mod smoke {
 
         // One after another, as in an upgrade, while a server keeps asking.
         let config = client::Config::load(&customer.path("customer.toml")).unwrap();
-        let (client, identity) = (
-            client::Client::new(config).unwrap(),
-            identity.parse().unwrap(),
-        );
-        let (runtime, calls, is_over) = (
-            tokio::runtime::Runtime::new().unwrap(),
-            AtomicU32::new(0),
-            AtomicBool::new(false),
-        );
+        let client = client::Client::new(config).unwrap();
+        let identity = identity.parse().unwrap();
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let calls = AtomicU32::new(0);
+        let is_over = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let server = scope.spawn(|| {
                 let begun = Instant::now();
@@ -460,7 +458,8 @@ mod smoke {
 #[test]
 fn a_revocation_holds_whoever_was_away_restored_or_added() {
     let ([east, north, mut west], customer) = group_of_three();
-    let (south, [first, second, third]) = (solo("south"), [(); 3].map(|()| new_identity()));
+    let south = solo("south");
+    let [first, second, third] = [(); 3].map(|()| new_identity());
     let revoke = |identity: &str| customer.request(&["revoke", "--identity", identity, "--json"]);
     let is_refused_without = |away: &Dta, identity: &str| {
         away.proxy.as_ref().unwrap().signal(Signal::STOP);
@@ -537,10 +536,8 @@ fn a_list_that_is_too_long_or_never_comes_holds_up_no_sync_and_a_stalled_reply_n
     let mut config = client::Config::load(&customer.path("customer.toml")).unwrap();
     (config.timeout, config.retry.deadline) =
         (Duration::from_secs(3600), Duration::from_secs(3600));
-    let (client, runtime) = (
-        client::Client::new(config).unwrap(),
-        tokio::runtime::Runtime::new().unwrap(),
-    );
+    let client = client::Client::new(config).unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let sync = |most| {
         let synced = runtime
             .block_on(client.sync_revocations(most))
@@ -640,7 +637,8 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         .answer("Threshold, 2 to 3: ", "2")
         .expect("any 2 of these 3 parties");
     assert_eq!(terminal.end().code, 6);
-    let (all, words) = (dtas.each_ref(), customer.order_split(&["--new"]));
+    let all = dtas.each_ref();
+    let words = customer.order_split(&["--new"]);
     says(
         flat(customer.join(all[0], &all, &words, &[]).stderr),
         "the old group: all 3 parties are needed 1 east 2 north 3 west the new group: any 2 of these 3 parties A LOWER THRESHOLD: 2 instead of 3",
@@ -719,10 +717,8 @@ fn parts_are_never_added(customer: &Customer) {
     customer
         .sh("sed '/^number = /d; /^.group/,$d' customer.toml >lost.toml")
         .ok();
-    let (identity, said) = (
-        new_identity(),
-        "it is a member of a group, but customer.toml has no [group]",
-    );
+    let identity = new_identity();
+    let said = "it is a member of a group, but customer.toml has no [group]";
     for call in [
         "key",
         "server-share",
@@ -739,10 +735,8 @@ fn parts_are_never_added(customer: &Customer) {
         .ok();
     let client =
         client::Client::new(client::Config::load(&customer.path("lost.toml")).unwrap()).unwrap();
-    let (identity, recipient) = (
-        identity.parse().unwrap(),
-        wire::sealed::RecipientKey::derive(&[7; 32]).public(),
-    );
+    let identity = identity.parse().unwrap();
+    let recipient = wire::sealed::RecipientKey::derive(&[7; 32]).public();
     let sealed = tokio::runtime::Runtime::new()
         .unwrap()
         .block_on(client.sealed_client_shares(&identity, recipient));
@@ -782,7 +776,8 @@ fn a_split_killed_at_any_moment_leaves_the_old_group_serving() {
         let stages: [&[&str]; 2] = [&[], &["--finish"]];
         let killed_in = (number > 0).then_some(usize::from(number % 3 == 0));
         for (stage, flags) in stages.into_iter().enumerate() {
-            let (begun, mut child) = (Instant::now(), tool(flags));
+            let begun = Instant::now();
+            let mut child = tool(flags);
             if killed_in == Some(stage) {
                 std::thread::sleep(kills::moment(usual[stage]));
                 match dtas.get_mut(usize::try_from(dice.below(5)).unwrap()) {

@@ -77,7 +77,8 @@ impl Site {
         crate::common::write_private(&self.0.path("safe-words"), SAFE_WORDS);
         let duplicate = "mkdir safe; plugin dta holder duplicate --share out/*-gwen-*.share $(keys gwen) --copy 2 --dir safe \
             --onto paper --without-key --new-pin-file safe-words --paper-readback scan.txt";
-        let (safe, scan) = (self.0.path("safe"), self.0.path("scan.txt"));
+        let safe = self.0.path("safe");
+        let scan = self.0.path("scan.txt");
 
         flat(&with_a_scanner(&safe, &scan, |page| page, || self.sh(duplicate)).ok())
     }
@@ -204,7 +205,8 @@ fn the_seed_that_the_hardware_has_opened_is_gone_when_the_next_holder_is_called(
     let gwen = HolderSecrets::open(&site.0.path("spare"), &words).unwrap();
 
     let path = format!("{PLUGINS}:{}", std::env::var("PATH").unwrap());
-    let (sticks, socket) = (site.0.arg("sticks"), site.0.arg("operator.sock"));
+    let sticks = site.0.arg("sticks");
+    let socket = site.0.arg("operator.sock");
     let environment = [
         ("PATH", &*path),
         ("STICKS", &sticks),

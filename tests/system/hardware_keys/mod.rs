@@ -434,7 +434,8 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
         dta ceremony reshare next.toml --open --minutes 1440
         plugin dta ceremony reshare next.toml --out new $OLD $(keys dora otto)");
     let path = format!("{PLUGINS}:{}", std::env::var("PATH").unwrap());
-    let (sticks, socket) = (site.0.arg("sticks"), site.0.arg("operator.sock"));
+    let sticks = site.0.arg("sticks");
+    let socket = site.0.arg("operator.sock");
     let pin = "31415926";
     let environment = [
         ("PATH", &*path),

@@ -140,7 +140,8 @@ fn each_wrong_file_in_each_field_is_marked_and_the_right_one_named() {
 
 #[test]
 fn a_holder_without_a_share_gets_her_public_file_and_signing_key_again() {
-    let (page, folder) = (&mut Native::default(), tempfile::tempdir().unwrap());
+    let page = &mut Native::default();
+    let folder = tempfile::tempdir().unwrap();
     let (key, public) = make_key(page, "Ann", PASSPHRASE, folder.path());
     let first = fs::read_to_string(&public).unwrap();
     fs::remove_file(&public).unwrap();

@@ -80,7 +80,8 @@ impl Pair {
     }
 
     fn open_with_second(&mut self, what: &str) {
-        let (first, second) = (self.solo.dta.hsm.socket(), self.second.socket());
+        let first = self.solo.dta.hsm.socket();
+        let second = self.second.socket();
         for socket in [&second, &first] {
             self.solo.dta.restart_with(socket);
             self.solo.unlock();
@@ -95,7 +96,8 @@ impl Pair {
 #[test]
 fn killed_at_random_moments_a_change_of_hsms_is_not_done_or_done() {
     let found = || Pair::new("comings", &[]);
-    let (mut pair, mut kills) = (found(), Kills::within(Duration::from_millis(500)));
+    let mut pair = found();
+    let mut kills = Kills::within(Duration::from_millis(500));
     let mut number = 0;
     while let Some(delay) = kills.next() {
         if number > 0 && number % KILLS_OF_ONE == 0 {
@@ -206,7 +208,8 @@ fn a_disk_that_is_full_at_any_write_leaves_the_hsms_of_before_or_those_of_after(
     let disk = FullDisk::new();
     let mut pair = Pair::new("cramped", &disk.under_an_authority());
     let stride = if long() { 1 } else { 4 };
-    let (mut failed, mut limit) = (0, 1);
+    let mut failed = 0;
+    let mut limit = 1;
     loop {
         let before = pair.is_there();
         let mut command = pair.change();

@@ -98,7 +98,8 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
     assert_eq!(count(&dta, "seal-key-destroyed"), 0);
     let entries = dta.audit_entries();
     let mut entries = entries.iter().filter(|e| e["event"] == "hsm-declared-gone");
-    let (entry, another) = (entries.next().unwrap(), entries.next());
+    let entry = entries.next().unwrap();
+    let another = entries.next();
     assert!(another.is_none());
     assert_eq!(entry["hsm"], serial.as_str());
     assert!(

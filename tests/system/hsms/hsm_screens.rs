@@ -23,7 +23,9 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
     let socket = dta.arg("operator.sock");
     let new = second.socket().display().to_string();
     let key = |number: u8| dta.holder_key(number).display().to_string();
-    let (one, two, three) = (key(1), key(2), key(3));
+    let one = key(1);
+    let two = key(2);
+    let three = key(3);
     let asked = |number: u8| {
         let prompt = ["holder-1.holder", "holder-2.holder", "holder-3.holder"];
         (prompt[usize::from(number) - 1], PASSPHRASE)
@@ -125,10 +127,8 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
     let new = second.socket().display().to_string();
     let plan = dta.hsm_plan(&["--add", "--hsm-socket", &new]);
     let socket = dta.arg("operator.sock");
-    let (one, two) = (
-        dta.holder_key(1).display().to_string(),
-        dta.holder_key(2).display().to_string(),
-    );
+    let one = dta.holder_key(1).display().to_string();
+    let two = dta.holder_key(2).display().to_string();
     let add = ["hsm", "add", &plan, "--hsm-socket", &new, "--out", "hsm2"];
     let answers = [
         ("Key file: ", one.as_str()),

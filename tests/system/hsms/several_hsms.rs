@@ -139,7 +139,8 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     ];
     dta.dta(&asked).ok();
     let verified = |vkey: &str| {
-        let (log, key) = (dta.arg("state/audit"), dta.arg(vkey));
+        let log = dta.arg("state/audit");
+        let key = dta.arg(vkey);
         dta.dta(&["audit", "verify", "--log", &log, "--vkey", &key])
     };
     verified("hsm2/authority.vkey").ok();
@@ -197,7 +198,8 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
         .filter_map(|entry| entry["event"].as_str().map(str::to_owned))
         .filter(|event| event.starts_with("hsm-"))
         .collect();
-    let (opened, signed) = ("hsm-change-opened", "hsm-change-signed");
+    let opened = "hsm-change-opened";
+    let signed = "hsm-change-signed";
     let wanted = [
         [opened, signed, signed, "hsm-added"],
         [opened, signed, signed, "hsm-removed"],
@@ -230,7 +232,8 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
     let passphrase = dta.arg("passphrase");
     let plan = dta.hsm_plan(&["--add", "--hsm-socket", &socket]);
     let mut arguments = vec!["hsm", "add", &plan, "--hsm-socket", &socket];
-    let (out, operators) = (dta.arg("out2"), dta.arg("operator.sock"));
+    let out = dta.arg("out2");
+    let operators = dta.arg("operator.sock");
     arguments.extend(["--out", &out, "--socket", &operators]);
     for key in &keys {
         arguments.extend(["--holder-key", key, "--passphrase-file", &passphrase]);
@@ -313,10 +316,12 @@ fn tap(at: &Path, hsm: PathBuf, cuts_at: Option<&'static str>) -> Arc<Mutex<Vec<
             let Ok(server) = UnixStream::connect(&hsm) else {
                 continue;
             };
-            let (mut replies, mut back) =
-                (server.try_clone().unwrap(), client.try_clone().unwrap());
+            let mut replies = server.try_clone().unwrap();
+            let mut back = client.try_clone().unwrap();
             std::thread::spawn(move || std::io::copy(&mut replies, &mut back));
-            let (kept, mut client, mut server) = (Arc::clone(&kept), client, server);
+            let kept = Arc::clone(&kept);
+            let mut client = client;
+            let mut server = server;
             std::thread::spawn(move || {
                 let mut bytes = [0; 4096];
                 while let Ok(count @ 1..) = client.read(&mut bytes) {
@@ -419,7 +424,8 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
         let key = HolderSecrets::generate(&name.parse().unwrap()).unwrap();
         write_holder(&key, &dta.path(""), &passphrase);
     }
-    let (xena, yara) = (dta.arg("xena.holder.pub"), dta.arg("yara.holder.pub"));
+    let xena = dta.arg("xena.holder.pub");
+    let yara = dta.arg("yara.holder.pub");
     let approvers = ["--approver-pub", &xena, "--approver-pub", &yara];
     let plan = dta.hsm_plan(&[&["--add", "--hsm-socket", &socket][..], &approvers].concat());
     dta.dta(&["ceremony", "check", &plan]).ok();
@@ -428,7 +434,8 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     assert!(said.contains("needs 2 approvals"), "{said}");
     for name in ["xena", "yara"] {
         let key = dta.arg(&format!("{name}.holder"));
-        let (passphrase, out) = (dta.arg("passphrase"), dta.arg(""));
+        let passphrase = dta.arg("passphrase");
+        let out = dta.arg("");
         let approve = [
             "ceremony",
             "approve",
@@ -462,7 +469,8 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
 
     let remote = |plan: &str, number: u8, request: &str, answer: &str| {
         let key = dta.holder_key(number).display().to_string();
-        let (passphrase, answer) = (dta.arg("passphrase"), dta.arg(answer));
+        let passphrase = dta.arg("passphrase");
+        let answer = dta.arg(answer);
         let who = ["--holder-key", &key, "--passphrase-file", &passphrase];
         let what = ["hsm", "add", plan, "--remote", request, "--answer", &answer];
         dta.dta(&[&what[..], &who].concat())
@@ -537,7 +545,8 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
         .operator(&["hsm", "add", "--submit", &dta.arg("one.txt")])
         .ok();
     assert!(said.contains("one more current holder"), "{said}");
-    let (out, commit) = (dta.arg("hsm2"), ["hsm", "add", "--commit", "--out"]);
+    let out = dta.arg("hsm2");
+    let commit = ["hsm", "add", "--commit", "--out"];
     let said = dta.operator(&[&commit[..], &[&out]].concat()).failed(6);
     assert!(said.contains("one more current holder must sign"), "{said}");
     dta.operator(&["hsm", "add", "--submit", &dta.arg("three.txt")])
@@ -591,16 +600,12 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
     let mut dta = Dta::unlocked("debtor");
     let mut second = started_hsm();
     let socket = second.socket();
-    let (serial, label) = (
-        second.client().token_info().unwrap().serial,
-        second.label().to_owned(),
-    );
+    let serial = second.client().token_info().unwrap().serial;
+    let label = second.label().to_owned();
     let finish = |dta: &Dta| dta.operator(&["hsm", "remove", "--finish"]);
     for by_the_clock in [false, true] {
-        let (come, gone) = (
-            format!("come-{by_the_clock}"),
-            format!("gone-{by_the_clock}"),
-        );
+        let come = format!("come-{by_the_clock}");
+        let gone = format!("gone-{by_the_clock}");
         dta.add_hsm(&socket, &come, &[1, 3]).ok();
         second.kill();
         let removed = dta.remove_hsm((&serial, None), &gone, &[1, 2]);

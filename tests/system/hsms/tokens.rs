@@ -21,7 +21,8 @@ fn count(dta: &Dta, event: &str) -> usize {
 
 #[test]
 fn two_d_tas_may_have_one_token_as_their_second_hsm_and_each_lives_on_with_it() {
-    let (mut east, west) = (Dta::unlocked("east"), Dta::unlocked("west"));
+    let mut east = Dta::unlocked("east");
+    let west = Dta::unlocked("west");
     let second = started_hsm();
     east.add_hsm(&second.socket(), "both", &[1, 3]).ok();
     let node = |dta: &Dta| dta.hsms()[1]["node"].as_str().unwrap().to_owned();
@@ -78,10 +79,8 @@ fn an_hsm_that_still_owes_a_key_does_not_come_back_and_stays_known_by_its_node_k
     let mut second = started_hsm();
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("gate.sock");
-    let (first, serial) = (
-        dta.hsms()[0]["key"].as_str().unwrap().to_owned(),
-        second.client().token_info().unwrap().serial,
-    );
+    let first = dta.hsms()[0]["key"].as_str().unwrap().to_owned();
+    let serial = second.client().token_info().unwrap().serial;
     // The gate drops any connection that tries to destroy the first epoch's seal key.
     let shut = gate(&socket, second.socket(), &["destroy-key", &first]);
     shut.store(false, Ordering::Relaxed);

@@ -16,7 +16,8 @@ use crate::common::visitor::Visitor;
 fn a_failed_integration_is_an_event_and_app_set_mends_it() {
     let site = LoginSite::start();
     let secret = site.app("shop --redirect https://shop.example/back --group staff");
-    let (file, mut visitor) = (format!("{ETC}/verifier.toml"), Visitor::of(&site));
+    let file = format!("{ETC}/verifier.toml");
+    let mut visitor = Visitor::of(&site);
     site.write(
         &file,
         &site
@@ -78,7 +79,8 @@ fn a_failed_integration_is_an_event_and_app_set_mends_it() {
 fn a_logout_token_reaches_the_back_channel_after_a_failure_and_a_restart() {
     let mut site = LoginSite::prepare("https");
     site.clock = Some(Clock::new(&site.path("clock"), Monotonic::Stays));
-    let (mut site, application) = (site.running(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let mut site = site.running();
+    let application = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = application.local_addr().unwrap();
     let secret = site.app(&format!(
         "app --redirect https://app.example/cb --backchannel-logout http://{address}/out"
@@ -86,7 +88,8 @@ fn a_logout_token_reaches_the_back_channel_after_a_failure_and_a_restart() {
     let phone = Phone::enrol(&site, "alice", &site.run("user add alice").ok());
     phone.code_flow(&mut Visitor::of(&site), &secret).unwrap();
     let answer = |status: &str| {
-        let (mut stream, mut request) = (application.accept().unwrap().0, Vec::new());
+        let mut stream = application.accept().unwrap().0;
+        let mut request = Vec::new();
         while !String::from_utf8_lossy(&request).contains("logout_token=ey") {
             let mut part = [0; 4_096];
             let length = stream.read(&mut part).unwrap();

@@ -65,7 +65,8 @@ fn apply_shows_each_difference_and_undoes_only_what_the_operator_has_agreed_to()
         assert_ne!(declined.end().code, 0);
 
         // Somebody edits the file while the question is open.
-        let (mut overtaken, agreed_to) = (at_a_terminal(&site, "app apply"), site.read(&file()));
+        let mut overtaken = at_a_terminal(&site, "app apply");
+        let agreed_to = site.read(&file());
         overtaken.expect(QUESTION);
         site.write(&file(), &agreed_to.replace("First", "Unseen"));
         overtaken.type_line("y").expect("have changed since");
@@ -152,10 +153,8 @@ fn a_command_asks_before_an_edit_of_the_file_undoes_a_change_from_elsewhere() {
             json!({ "change-app": { "id": "wiki", "old": old, "new": new, "in_file": false } })
                 .to_string();
         let config = Config::read(&site.path(&file())).unwrap();
-        let (mut socket, mut reply) = (
-            UnixStream::connect(config.operator_socket).unwrap(),
-            [0; 12],
-        );
+        let mut socket = UnixStream::connect(config.operator_socket).unwrap();
+        let mut reply = [0; 12];
         write!(
             socket,
             "POST / HTTP/1.1\r\ncontent-length: {}\r\n\r\n{order}",

@@ -81,10 +81,8 @@ fn an_import_invites_a_thousand_people_and_disables_those_who_left() {
         unsent.code == 1 && unsent.stdout.contains("#code="),
         "{unsent:?}"
     );
-    let (log, code) = (
-        site.read("verifier.log"),
-        unsent.stdout.trim().rsplit('=').next().unwrap(),
-    );
+    let log = site.read("verifier.log");
+    let code = unsent.stdout.trim().rsplit('=').next().unwrap();
     assert!(
         log.contains("no account is set") && !log.contains(code),
         "{log}"
@@ -94,10 +92,8 @@ fn an_import_invites_a_thousand_people_and_disables_those_who_left() {
 #[test]
 fn only_an_application_with_may_enrol_obtains_an_invitation() {
     let site = LoginSite::start();
-    let (plain, bank) = (
-        site.app("plain --redirect https://app.example/"),
-        site.app("bank --may-enrol --redirect https://bank.example/"),
-    );
+    let plain = site.app("plain --redirect https://app.example/");
+    let bank = site.app("bank --may-enrol --redirect https://bank.example/");
     let mut server = Visitor::of(&site);
     let mut ask = |secret: &str, body: Value| {
         server.send(
@@ -141,10 +137,8 @@ fn only_an_application_with_may_enrol_obtains_an_invitation() {
 #[test]
 fn a_one_time_password_works_once_for_its_user_and_a_radius_server() {
     let site = LoginSite::start();
-    let (plain, radius) = (
-        site.app("plain --redirect https://app.example/"),
-        site.app("vpn --radius"),
-    );
+    let plain = site.app("plain --redirect https://app.example/");
+    let radius = site.app("vpn --radius");
     site.enrolled("alice");
     site.enrolled("bob");
     let mut visitor = Visitor::of(&site);
@@ -194,10 +188,8 @@ fn no_pin_token_share_mpin_id_or_code_is_logged_or_stored() {
             &format!("{client}&grant_type=authorization_code&code={code}&client_secret={secret}"),
         )
         .json();
-    let (short, stored) = (
-        browser.prove("alice", &json!({ "to": "add-device" })),
-        site.read("alice.device").parse::<Value>().unwrap(),
-    );
+    let short = browser.prove("alice", &json!({ "to": "add-device" }));
+    let stored = site.read("alice.device").parse::<Value>().unwrap();
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let identity = text(&site.json("user show alice")["devices"][0]["identity"]);
     let share = site.json(&format!(

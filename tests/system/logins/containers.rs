@@ -24,7 +24,8 @@ const INTERNAL: &str = "internal = { names = ['portal:8080'], callers = ['127.0.
 
 /// The whole reply to a request in plain HTTP, or nothing if the server hangs up.
 fn ask(from: [u8; 4], port: u16, line: &str, fields: &str, body: &str) -> String {
-    let (mut stream, mut reply) = (connect_from(from, port).unwrap(), String::new());
+    let mut stream = connect_from(from, port).unwrap();
+    let mut reply = String::new();
     let length = body.len();
     let request = format!(
         "{line} HTTP/1.1\r\n{fields}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
@@ -62,7 +63,8 @@ fn refusal_of(site: &LoginSite, role: &str, keys: &str) -> String {
 
 /// Replaces the portal's TLS by plain HTTP on all addresses.
 fn speak_plainly(site: &mut LoginSite, keys: &str) {
-    let (port, socket) = (site.port, site.path("run/dta-login/login/verifier.sock"));
+    let port = site.port;
+    let socket = site.path("run/dta-login/login/verifier.sock");
     site.write(
         &format!("{ETC}/portal.toml"),
         &format!(
@@ -144,7 +146,8 @@ fn a_listed_application_redeems_a_code_by_an_internal_name_and_gets_nothing_else
     let secret = site.app("app --redirect https://app.example/cb");
     let phone = Phone::enrol(&site, "alice", &site.run("user add alice").ok());
     let form = phone.code(&mut Visitor::of(&site), &secret).unwrap();
-    let (port, inside) = (site.port, "host: portal:8080");
+    let port = site.port;
+    let inside = "host: portal:8080";
     let get = |from, path: &str, fields: &str| ask(from, port, &format!("GET {path}"), fields, "");
 
     speak_plainly(&mut site, BEHIND);
@@ -221,10 +224,8 @@ fn health_and_metrics_leave_loopback_only_for_listed_callers() {
 
 #[test]
 fn a_back_channel_is_plain_only_for_an_application_that_asks_for_it() {
-    let (mut site, neighbour) = (
-        LoginSite::start(),
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let mut site = LoginSite::start();
+    let neighbour = TcpListener::bind("127.0.0.1:0").unwrap();
     // This spelling reaches the listener, and does not count as localhost.
     let port = neighbour.local_addr().unwrap().port();
     let address = format!("http://[::ffff:127.0.0.1]:{port}/out");
@@ -254,7 +255,8 @@ fn a_back_channel_is_plain_only_for_an_application_that_asks_for_it() {
     let phone = Phone::enrol(&site, "alice", &site.run("user add alice").ok());
     phone.code_flow(&mut Visitor::of(&site), &secret).unwrap();
     site.run("user disable alice").ok();
-    let (mut stream, mut start) = (neighbour.accept().unwrap().0, [0; 10]);
+    let mut stream = neighbour.accept().unwrap().0;
+    let mut start = [0; 10];
     stream.read_exact(&mut start).unwrap();
     assert_eq!(&start, b"POST /out ");
 }

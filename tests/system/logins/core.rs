@@ -57,7 +57,8 @@ mod smoke {
 fn fifty_guesses_at_once_and_kills_between_cost_three_tries_and_win_nothing() {
     let mut site = LoginSite::start();
     site.enrolled("alice");
-    let (sign_in, mut verdicts) = (json!({ "to": "sign-in" }), Vec::new());
+    let sign_in = json!({ "to": "sign-in" });
+    let mut verdicts = Vec::new();
     // In each round, the verifier checks at least one guess and is killed while checking the others.
     for _ in 0..3 {
         let mut thief = Visitor::of(&site);
@@ -67,7 +68,8 @@ fn fifty_guesses_at_once_and_kills_between_cost_three_tries_and_win_nothing() {
         let (tell, told) = mpsc::channel();
         std::thread::scope(|scope| {
             for guess in guesses {
-                let (mut thief, tell) = (Visitor::of(&site), tell.clone());
+                let mut thief = Visitor::of(&site);
+                let tell = tell.clone();
                 scope.spawn(move || tell.send(thief.api("finish", &guess)));
             }
             drop(tell);

@@ -27,7 +27,8 @@ fn a_full_or_failing_database_costs_no_right_pin_a_try() {
     let mut site = LoginSite::prepare("https").with_postgres(true).running();
     let names = ["ann", "bob", "cy", "di"];
     names.iter().for_each(|name| site.enrolled(name));
-    let (mut browser, sign_in) = (Visitor::of(&site), json!({ "to": "sign-in" }));
+    let mut browser = Visitor::of(&site);
+    let sign_in = json!({ "to": "sign-in" });
     let mut answer = |name: &str, pin: &str| browser.answer(name, pin, &sign_in).unwrap();
     let finish =
         |site: &LoginSite, answer| Visitor::of(site).api("finish", &answer)["error"].take();
@@ -80,7 +81,8 @@ fn a_full_or_failing_database_costs_no_right_pin_a_try() {
     assert_eq!(standing(&site, "bob"), "active|1|1");
 
     // Without its standby the server still answers queries, and no login has failed yet.
-    let (untested, cluster) = (answer("cy", PIN), site.cluster());
+    let untested = answer("cy", PIN);
+    let cluster = site.cluster();
     let wait_for_standby = |name: &str| {
         let sql = format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'");
         cluster.sql("postgres", &sql);
@@ -118,10 +120,12 @@ fn a_full_or_failing_database_costs_no_right_pin_a_try() {
 fn haproxy_repeats_no_code_and_takes_a_challenge_past_a_frozen_verifier() {
     let site = LoginSite::prepare("https").with_postgres(true).running();
     let secret = site.app("app --redirect https://app.example/cb");
-    let (mut frozen, port) = (Machine::join(&site, "two"), free_port());
+    let mut frozen = Machine::join(&site, "two");
+    let port = free_port();
     // It never learns of the frost, so every other request meets it.
     let _haproxy = haproxy(&site, port, [site.port, frozen.port], "1h");
-    let (alice, mut browser) = (phone(&site, "alice"), Visitor::of(&site));
+    let alice = phone(&site, "alice");
+    let mut browser = Visitor::of(&site);
     let codes = [(); 2].map(|()| alice.code(&mut browser, &secret).unwrap());
     let sign_in = json!({ "to": "sign-in" });
     let answers = [(); 2].map(|()| browser.answer("alice", PIN, &sign_in).unwrap().to_string());
@@ -135,7 +139,8 @@ fn haproxy_repeats_no_code_and_takes_a_challenge_past_a_frozen_verifier() {
     let calls = finishes.chain(codes.iter().map(|body| ("POST /token", form, body)));
     let statuses = scope(|threads| {
         let call = |(line, kind, body): (&'static str, &str, &String)| {
-            let (mut caller, body) = (Visitor::at(&site, port), body.clone());
+            let mut caller = Visitor::at(&site, port);
+            let body = body.clone();
             let kind = format!("content-type: {kind}");
             threads.spawn(move || caller.send(line, &[&kind], &body).status)
         };
@@ -169,10 +174,8 @@ fn haproxy_repeats_no_code_and_takes_a_challenge_past_a_frozen_verifier() {
 
 #[test]
 fn a_certificate_that_psql_takes_works_or_is_refused_with_a_command_that_mends_it() {
-    let (site, port) = (
-        LoginSite::prepare("https").with_postgres(false),
-        free_port(),
-    );
+    let site = LoginSite::prepare("https").with_postgres(false);
+    let port = free_port();
     let mut cluster = Cluster::made(port);
     cluster.configure("listen_addresses = '127.0.0.1'\nssl = on\nfsync = off");
     write_private(&site.path("db.password"), "hunter2");

@@ -14,7 +14,8 @@ const NAMES: [&str; 3] = ["one", "two", "three"];
 
 #[test]
 fn devices_outlive_the_split_and_the_login_does_without_any_one_member() {
-    let (mut site, mut three) = (LoginSite::start(), LoginSite::found_dta("three"));
+    let mut site = LoginSite::start();
+    let mut three = LoginSite::found_dta("three");
     site.enrolled("ann");
     let status = site.json("user status");
     assert!(status.get("spare").is_none(), "{status}");
@@ -33,10 +34,8 @@ fn devices_outlive_the_split_and_the_login_does_without_any_one_member() {
 /// Returns the customer for MIRACL's client, whose files the verifier reads.
 fn split_brings_the_new_member_what_was_revoked(site: &LoginSite, three: &Dta) -> Customer {
     let members = [&site.dtas[0], &site.dtas[1], three];
-    let (section, share) = (
-        site.customer.section(three),
-        site.customer.arg("etc/dta/login/server-share"),
-    );
+    let section = site.customer.section(three);
+    let share = site.customer.arg("etc/dta/login/server-share");
     site.customer.split(
         &members,
         &[
@@ -53,7 +52,8 @@ fn split_brings_the_new_member_what_was_revoked(site: &LoginSite, three: &Dta) -
     assert!(site.json("user status")["owed"] == 0 && !lists(site, "three", &lost));
 
     let stock = stock_group(&members);
-    let (customer, share) = (stock.path("customer.toml"), stock.path("server.share"));
+    let customer = stock.path("customer.toml");
+    let share = stock.path("server.share");
     site.configure(
         "verifier",
         "customer = '../../../customer.toml'\nstock_clients = true",
@@ -185,7 +185,8 @@ fn a_new_key_and_machines_need_only_two(site: &mut LoginSite, three: &mut Dta) {
 fn stock_group(members: &[&Dta]) -> Customer {
     let stock = Customer::of(&[], "stock");
     for dta in members {
-        let (key, suite) = (stock.arg("customer.pub"), "--suite=MILAGRO");
+        let key = stock.arg("customer.pub");
+        let suite = "--suite=MILAGRO";
         dta.operator(&[
             "customer",
             "add",

@@ -61,7 +61,8 @@ fn ran(mut command: Command) -> Ran {
 
 #[test]
 fn the_nightly_import_follows_slapd_and_its_failure_shows() {
-    let (site, port) = (LoginSite::start(), free_port());
+    let site = LoginSite::start();
+    let port = free_port();
     let slapd = start_slapd(&site, port);
     let url = format!("ldap://127.0.0.1:{port}");
     site.write("ldap.password", "secret");

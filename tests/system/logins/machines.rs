@@ -30,7 +30,8 @@ pub(super) fn at_once<I: Send, T: Send>(
     call: impl Fn(&mut Visitor, I) -> T + Sync,
 ) -> Vec<T> {
     let calls = Vec::from_iter(items.into_iter().zip(ports.into_iter().cycle()));
-    let (start, call) = (&std::sync::Barrier::new(calls.len()), &call);
+    let start = &std::sync::Barrier::new(calls.len());
+    let call = &call;
     scope(|threads| {
         let spawn = |(item, port)| {
             let mut visitor = Visitor::at(site, port);
@@ -77,10 +78,8 @@ fn three_machines_decide_as_one() {
     ] {
         assert!(site.path("two").join(ETC).join(file).exists(), "{file}");
     }
-    let (ports, alice) = (
-        [site.port, others[0].port, others[1].port],
-        phone(&site, "alice"),
-    );
+    let ports = [site.port, others[0].port, others[1].port];
+    let alice = phone(&site, "alice");
 
     // Each request of this login goes to the next machine.
     let mut browser = Visitor::of(&site);
@@ -103,10 +102,8 @@ fn three_machines_decide_as_one() {
     assert_eq!([count(&statuses, 204), count(&statuses, 401)], [1, 49]);
 
     // The first login uses the invitation up, and only the last device to claim it can make one.
-    let (invitation, bob) = (
-        others[0].run(&site, "user add bob").ok(),
-        site.json("user show bob"),
-    );
+    let invitation = others[0].run(&site, "user add bob").ok();
+    let bob = site.json("user show bob");
     let code = invitation.trim().split_once("code=").unwrap().1;
     let claim = |browser: &mut Visitor, _| {
         let mpin_id = format!("{}{}", bob["id"].as_str().unwrap(), login::random::<16>());
@@ -209,10 +206,8 @@ fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
     let site = LoginSite::prepare("https").with_postgres(true).running();
     let secret = site.app("app --redirect https://app.example/cb");
     let mut machines = ["two", "three"].map(|root| Machine::join(&site, root));
-    let (port, phones) = (
-        free_port(),
-        ["a", "b", "c", "d"].map(|name| phone(&site, name)),
-    );
+    let port = free_port();
+    let phones = ["a", "b", "c", "d"].map(|name| phone(&site, name));
     let _haproxy = haproxy(
         &site,
         port,
@@ -220,7 +215,9 @@ fn behind_haproxy_no_new_login_fails_whichever_process_is_killed() {
         "1s",
     );
     // Odd while a kill is under way. Only a login that such a moment falls into may fail.
-    let (moment, done, is_over) = (AtomicU32::new(0), AtomicU32::new(0), AtomicBool::new(false));
+    let moment = AtomicU32::new(0);
+    let done = AtomicU32::new(0);
+    let is_over = AtomicBool::new(false);
     let log_in = |phone: &Phone| {
         let mut browser = Visitor::at(&site, port);
         while !is_over.load(Ordering::SeqCst) {
@@ -283,7 +280,8 @@ impl<F: Fn()> Drop for OnDrop<F> {
 
 /// A primary and its standby on TCP with TLS, and the certificate of their CA.
 fn pair() -> ([(Cluster, u16); 2], String) {
-    let ((ca, chain, key), ports) = (pki::certificates(), [free_port(), free_port()]);
+    let (ca, chain, key) = pki::certificates();
+    let ports = [free_port(), free_port()];
     let mut primary = Cluster::made(ports[0]);
     primary.put("data/server.crt", &chain);
     primary.put("data/server.key", &key);
@@ -365,7 +363,8 @@ fn a_fail_over_to_a_synchronous_standby_loses_no_try_and_no_revocation() {
             .iter()
             .zip([site.port, other.port].into_iter().cycle())
         {
-            let (mut thief, tell) = (Visitor::at(&site, port), tell.clone());
+            let mut thief = Visitor::at(&site, port);
+            let tell = tell.clone();
             threads.spawn(move || tell.send((*name, thief.api("finish", guess)["error"].take())));
         }
         drop(tell);
@@ -504,10 +503,8 @@ fn a_login_is_set_up_on_postgres_by_hand_and_moves_back_as_the_reference_says() 
 /// Runs commands that start two verifiers, move Alice to another database, and list her at the end.
 fn follow_on_two_machines(commands: &str) {
     let ([(primary, first), (standby, second)], db_ca) = pair();
-    let (site, (ca, chain, key)) = (
-        LoginSite::prepare("https").with_postgres(false),
-        pki::certificates(),
-    );
+    let site = LoginSite::prepare("https").with_postgres(false);
+    let (ca, chain, key) = pki::certificates();
     for machine in ["one", "two"] {
         fs::create_dir_all(site.path(machine).join(ETC)).unwrap();
         for (file, text) in [("fullchain.pem", &chain), ("privkey.pem", &key)] {

@@ -110,10 +110,8 @@ impl Scene {
     }
 
     fn claims(&mut self, tokens: &Value, audience: &str) -> Value {
-        let (token, keys) = (
-            text(&tokens["id_token"]),
-            serde_json::from_value::<JwkSet>(self.server.get("/jwks").json()).unwrap(),
-        );
+        let token = text(&tokens["id_token"]);
+        let keys = serde_json::from_value::<JwkSet>(self.server.get("/jwks").json()).unwrap();
         let header = jsonwebtoken::decode_header(token).unwrap();
         let mut rules = Validation::new(header.alg);
         rules.set_audience(&[audience]);
@@ -315,10 +313,8 @@ fn redirect_addresses_match_exactly_and_other_errors_go_back() {
 fn prompts_ages_and_hints_decide_whether_a_pin_is_typed() {
     let mut scene = Scene::new();
     let first = scene.tokens("");
-    let (began, hint) = (
-        scene.claims(&first, "app")["auth_time"].as_u64().unwrap(),
-        format!("&id_token_hint={}", text(&first["id_token"])),
-    );
+    let began = scene.claims(&first, "app")["auth_time"].as_u64().unwrap();
+    let hint = format!("&id_token_hint={}", text(&first["id_token"]));
     scene.wait(2);
     for more in [
         "&prompt=none",
@@ -344,7 +340,8 @@ fn prompts_ages_and_hints_decide_whether_a_pin_is_typed() {
         ("&prompt=login", "alice"),
         ("&login_hint=bob", "bob"),
     ] {
-        let (page, cookies) = (scene.ask(more), scene.browser.cookies.clone());
+        let page = scene.ask(more);
+        let cookies = scene.browser.cookies.clone();
         let back = scene.type_pin(name, &page);
         let tokens = scene.redeem(&back, BACK);
         assert_eq!(scene.claims(&tokens, "app")["auth_time"], began + 2);
@@ -377,10 +374,8 @@ fn a_login_ends_in_the_browser_and_the_tab_where_it_began() {
         (scene.ask(state), scene.browser.cookies.clone())
     });
     scene.browser.cookies.extend(mark);
-    let (mut other, purpose) = (
-        Visitor::of(&scene.site),
-        json!({ "to": "sign-in", "request": first["request"] }),
-    );
+    let mut other = Visitor::of(&scene.site);
+    let purpose = json!({ "to": "sign-in", "request": first["request"] });
     let marked = other.get(&format!("/authorize?{ASK}&{BACK}"));
     assert!(
         marked

@@ -72,7 +72,8 @@ fn openid_client_signs_a_terminal_in_and_pushes_a_request_by_oauths_metadata() {
 
 #[test]
 fn a_token_under_a_fingerprint_moves_to_new_master_keys() {
-    let (mut site, config) = (LoginSite::start(), format!("{ETC}/verifier.toml"));
+    let mut site = LoginSite::start();
+    let config = format!("{ETC}/verifier.toml");
     site.configure("verifier", "third_factor = true");
     site.start_verifier();
     let first = site.read(&config);
@@ -94,7 +95,8 @@ fn a_token_under_a_fingerprint_moves_to_new_master_keys() {
 
 #[test]
 fn an_old_form_gets_a_password_that_opens_nothing_else() {
-    let (site, port) = (LoginSite::start(), free_port());
+    let site = LoginSite::start();
+    let port = free_port();
     site.write(
         "secret",
         &site.app(&format!(
@@ -114,7 +116,8 @@ fn an_old_form_gets_a_password_that_opens_nothing_else() {
 #[test]
 #[ignore = "needs slapd, and root for a namespace"]
 fn an_old_form_logs_in_through_slapd_by_the_guide() {
-    let (site, port) = (LoginSite::start(), free_port());
+    let site = LoginSite::start();
+    let port = free_port();
     let guide = std::fs::read_to_string("docs/reference/applications/ldap.md").unwrap();
     let commands = String::from_iter(
         guide
@@ -127,10 +130,8 @@ fn an_old_form_logs_in_through_slapd_by_the_guide() {
             .replace("https://login.example", &site.issuer)
             .replace("https://wiki.example", &format!("http://127.0.0.1:{port}")),
     );
-    let (node, mut inside) = (
-        story(&site, "form"),
-        site.command("unshare", "--mount --pid --fork --mount-proc bash -c"),
-    );
+    let node = story(&site, "form");
+    let mut inside = site.command("unshare", "--mount --pid --fork --mount-proc bash -c");
     inside
         .arg(include_str!("slapd.sh"))
         .args(node.get_args())
@@ -310,7 +311,8 @@ fn oauth2_proxy() {
 
 /// Runs a story beside an application whose back channel is where mod_auth_openidc has it.
 fn with_application(name: &str, application: impl Fn(&LoginSite, u16, &str) -> Command) {
-    let (site, port) = (LoginSite::start(), free_port());
+    let site = LoginSite::start();
+    let port = free_port();
     let back = format!("http://localhost:{port}/oauth2/callback");
     let secret = site.app(&format!(
         "my-app --redirect {back} --backchannel-logout {back}?logout=backchannel"

@@ -90,10 +90,8 @@ fn nothing_ordinary_stops_them_and_whoever_watches_knows() {
     site.start_verifier();
     site.enrolled("alice");
     site.run("user invite alice").ok();
-    let (mut served, documented) = (
-        words(&site.monitored("/metrics").concat(), "dta_"),
-        metrics_under("The login's metrics"),
-    );
+    let mut served = words(&site.monitored("/metrics").concat(), "dta_");
+    let documented = metrics_under("The login's metrics");
     let is_new = served.insert("dta_login_dtas_spare".to_owned());
     assert!(is_new, "only a group has this gauge");
     for gauge in ["dta_login_verifiers", "dta_login_verifiers_differ"] {

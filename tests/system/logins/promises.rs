@@ -166,11 +166,13 @@ fn while_a_d_ta_hangs_an_invitation_has_one_enrolment_in_flight_and_logins_go_on
         .as_str()
         .unwrap()
         .to_owned();
-    let (hanging, (tell, told)) = (site.dtas[1].proxy.as_ref().unwrap(), mpsc::channel());
+    let hanging = site.dtas[1].proxy.as_ref().unwrap();
+    let (tell, told) = mpsc::channel();
     hanging.signal(Signal::STOP);
     std::thread::scope(|scope| {
         for _ in 0..60 {
-            let (mut visitor, tell) = (Visitor::of(&site), tell.clone());
+            let mut visitor = Visitor::of(&site);
+            let tell = tell.clone();
             let device = json!({ "mpin_id": format!("{user}{}", login::random::<16>()), "public_key": login::random::<65>() });
             let order = json!({ "code": code, "device": device, "label": "", "recipient": login::random::<32>() });
             scope.spawn(move || tell.send(visitor.api("enrol", &order)));

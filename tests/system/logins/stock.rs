@@ -131,10 +131,8 @@ pub(super) fn enrol_and_log_in(site: &LoginSite, name: &str) {
 
 #[track_caller]
 fn enrolled(site: &LoginSite, name: &str) -> Enrolled {
-    let (mut client, invitation) = (
-        Client(Visitor::of(site)),
-        site.run(&format!("user add {name}")).ok(),
-    );
+    let mut client = Client(Visitor::of(site));
+    let invitation = site.run(&format!("user add {name}")).ok();
     let code = invitation.trim().split_once("&code=").unwrap().1;
     let confirmed = client.post(
         "/verification/confirmation",
@@ -199,7 +197,8 @@ fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pi
     let site = LoginSite::start();
     serve_stock_clients(&site);
     site.enrolled("bob");
-    let (mut client, invitation) = (Client(Visitor::of(&site)), site.run("user add alice").ok());
+    let mut client = Client(Visitor::of(&site));
+    let invitation = site.run("user add alice").ok();
     let code = invitation
         .trim()
         .split_once("?user_id=alice&code=")
@@ -231,10 +230,8 @@ fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pi
     );
     let enrolled = client.fetch_token(&real);
     let log_in = |client: &mut Client, pin, scope| client.log_in(&enrolled, pin, scope);
-    let (for_the_shop, for_a_code) = (
-        log_in(&mut client, 1234, "jwt"),
-        log_in(&mut client, 1234, "reg-code"),
-    );
+    let for_the_shop = log_in(&mut client, 1234, "jwt");
+    let for_a_code = log_in(&mut client, 1234, "reg-code");
     assert_eq!(
         client.0.get(real["secretUrls"][0].as_str().unwrap()).status,
         403,
@@ -283,14 +280,12 @@ fn a_stock_client_moves_to_the_real_curve_logs_in_and_is_refused_with_a_wrong_pi
 fn a_stock_clients_signature_is_checked_once_and_counts_as_a_try() {
     let site = LoginSite::start();
     serve_stock_clients(&site);
-    let (
-        Enrolled {
-            id,
-            identity,
-            token,
-        },
-        hash,
-    ) = (enrolled(&site, "alice"), [7; 32]);
+    let Enrolled {
+        id,
+        identity,
+        token,
+    } = enrolled(&site, "alice");
+    let hash = [7; 32];
     let [bank, other] = ["bank --may-sign", "other"]
         .map(|app| site.app(&format!("{app} --stock --redirect https://a.example/cb")));
     let sign = |pin, age: u64| {
@@ -314,7 +309,8 @@ fn a_stock_clients_signature_is_checked_once_and_counts_as_a_try() {
             &order.to_string(),
         )
     };
-    let (right, mut altered) = (sign(1234, 0), sign(1234, 0));
+    let right = sign(1234, 0);
+    let mut altered = sign(1234, 0);
     altered["signature"]["hash"] = json!("08".repeat(32));
     for (secret, order, status, said) in [
         (&*other, &right, 403, "may_sign"),

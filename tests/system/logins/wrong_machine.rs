@@ -79,7 +79,8 @@ struct Alice {
 
 impl Alice {
     fn at(site: &LoginSite, secret: String) -> Self {
-        let (phone, mut browser) = (phone(site, "alice"), Visitor::of(site));
+        let phone = phone(site, "alice");
+        let mut browser = Visitor::of(site);
         let tokens = phone.code_flow(&mut browser, &secret).unwrap();
         Self {
             phone,
@@ -125,8 +126,10 @@ fn odd_ones(site: &LoginSite) -> Vec<Value> {
 fn an_application_is_changed_once_for_all_machines_and_a_stale_file_changes_none() {
     let mut site = LoginSite::prepare("https").with_postgres(true).running();
     let mut two = Machine::join(&site, "two");
-    let (without, secret) = (two.file(&site), site.app(APP));
-    let (mut alice, ports) = (Alice::at(&site, secret), [site.port, two.port]);
+    let without = two.file(&site);
+    let secret = site.app(APP);
+    let mut alice = Alice::at(&site, secret);
+    let ports = [site.port, two.port];
     let everywhere = |site: &LoginSite, id, is_served| {
         wait_for("the change", || {
             ports
@@ -176,7 +179,8 @@ fn an_application_is_changed_once_for_all_machines_and_a_stale_file_changes_none
             login::random::<32>()
         )
     };
-    let (first, second) = (table("first"), table("second"));
+    let first = table("first");
+    let second = table("second");
     two.reload_with(&site, &format!("{stale}{first}"));
     everywhere(&site, "first", true);
     assert!(alice.is_still_in());
@@ -264,7 +268,8 @@ fn a_new_signing_key_takes_over_once_a_d_ta_accepts_it_and_every_verifier_has_it
 
 /// A wrong value for each setting that must agree, with the other keys that it needs.
 fn wrong_values(site: &LoginSite, other: &Customer) -> Vec<(&'static str, String)> {
-    let (customer, share) = (other.arg("customer.toml"), other.arg("share"));
+    let customer = other.arg("customer.toml");
+    let share = other.arg("share");
     other.request(&["server-share", "--out", &share]).ok();
     let other = format!("customer = {customer:?}\nserver_share = {share:?}");
     let stock = format!(
@@ -348,9 +353,12 @@ fn whichever_setting_is_wrong_at_one_verifier_of_three_the_others_serve_and_name
         BTreeSet::from_iter(cases.iter().map(|(key, _)| *key).chain(own.split(' '))),
         BTreeSet::from_iter(base::config::field_names::<Config>().iter().copied())
     );
-    let (busy, invitation) = (phone(&site, "busy"), site.run("user add late").ok());
-    let (secret, good) = (alice.secret.clone(), odd.file(&site));
-    let (done, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
+    let busy = phone(&site, "busy");
+    let invitation = site.run("user add late").ok();
+    let secret = alice.secret.clone();
+    let good = odd.file(&site);
+    let done = AtomicU32::new(0);
+    let is_over = AtomicBool::new(false);
     alice.browser.take_turns(&[site.port, right.port]);
     scope(|threads| {
         let load = threads.spawn(|| {
@@ -374,7 +382,8 @@ fn whichever_setting_is_wrong_at_one_verifier_of_three_the_others_serve_and_name
                 false => odd.reload_with(&site, file),
             };
             give(&wrong.to_string());
-            let (named, before) = (odd_ones(&site), done.load(Ordering::SeqCst));
+            let named = odd_ones(&site);
+            let before = done.load(Ordering::SeqCst);
             assert!(
                 matches!(&named[..], [Value::Array(keys)] if keys.contains(&json!(key))),
                 "{key}: {named:?}"

@@ -49,7 +49,8 @@ impl Group {
             dta request time-permit --raw --identity {identity} --from {tomorrow} --days 1
             dta request server-share --out server.share >&2"
         ));
-        let (expected, share) = (before.ok(), customer.arg("server.share"));
+        let expected = before.ok();
+        let share = customer.arg("server.share");
         let flags = ["--threshold", "2", "--add", &west, "--server-share", &share];
 
         // A split keeps the secret, so a login's devices must keep their key.

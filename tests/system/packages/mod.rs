@@ -85,15 +85,13 @@ impl Developer {
     fn installs(package: Package) -> Self {
         let dtas = ["east", "west"].map(Dta::unlocked);
         let customer = Customer::of(&dtas.each_ref(), "acme");
-        let (
-            here,
-            Package {
-                folder,
-                ending,
-                program,
-                ..
-            },
-        ) = (customer.path("."), &package);
+        let here = customer.path(".");
+        let Package {
+            folder,
+            ending,
+            program,
+            ..
+        } = &package;
         sh(&here, &format!("mkdir checkout; tar -C $ROOT --exclude node_modules -c clients/python clients/javascript package.json LICENSE | tar -C checkout -x
             cp checkout/clients/{folder}/tests/drive.* .
             cd checkout; git init; git add .; git -c user.name=a -c user.email=a@example.com commit -m all")).ok();
@@ -178,7 +176,8 @@ impl Developer {
                 "{call}"
             );
         }
-        let (lost, day) = (new_identity(), self.tomorrow());
+        let lost = new_identity();
+        let day = self.tomorrow();
         assert!(self.calls(&format!("revoke {lost}")).ok().trim() <= day.as_str());
         for (others, lines) in [(String::new(), 1), (new_identity(), 3)] {
             let given = self.calls(&format!("permits {day} {lost} {others}")).ok();
@@ -295,7 +294,8 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
     fn revokes_on_a_full_disk(self) -> Self {
         self.calls(&format!("client-share {}", new_identity())).ok();
         self.dtas.iter().for_each(Dta::sign_all);
-        let (one, other) = (new_identity(), new_identity());
+        let one = new_identity();
+        let other = new_identity();
         let more = format!(
             "dta request revoke --config customer.toml --identity {other}
              find seen.kept seen -type d -empty -delete

@@ -17,7 +17,8 @@ fn exactly_the_files_in_a_secrets_row_name_its_types() {
         .collect();
     let mut faults = Vec::new();
     for row in table("Files that name a secret's type") {
-        let (secret, listed) = (row[0], files_in(row[2]));
+        let secret = row[0];
+        let listed = files_in(row[2]);
         let mut found = BTreeSet::new();
         for name in code_spans(row[1]) {
             let mut is_named = false;

@@ -39,7 +39,8 @@ impl Reshare<'_> {
 
     /// Answers `request` with `key`, on a machine that has nothing else. Writes `NAME.txt`.
     fn answer(&self, request: &str, key: &Path, name: &str, more: &[&str]) -> Ran {
-        let (plan, key) = (self.dta.arg("reshare.toml"), key.display().to_string());
+        let plan = self.dta.arg("reshare.toml");
+        let key = key.display().to_string();
         let answer = self.dta.arg(&format!("{name}.txt"));
         let out = self.dta.arg(&format!("{name}-share"));
         let passphrase = self.dta.arg("passphrase");
@@ -126,7 +127,8 @@ pub fn assert_knows_its_manifest(key: &Path, unlock: impl FnOnce()) {
     let before = seen("seen.dealt");
     let dealt = before["dealt"].as_array().unwrap().last().unwrap();
     unlock();
-    let (after, authority) = (seen("seen"), dealt["authority"].as_str().unwrap());
+    let after = seen("seen");
+    let authority = dealt["authority"].as_str().unwrap();
     assert_eq!(
         after["authorities"][authority]["manifest"],
         dealt["manifest"]

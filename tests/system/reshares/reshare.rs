@@ -216,10 +216,8 @@ fn old_shares_with_an_old_backup_and_todays_hsm_open_nothing() {
 
     // With the current disk the HSM gives its half. The old shares do not work with it, but the new ones do.
     dta.authority.as_mut().unwrap().terminate();
-    let (before, today) = (
-        StateDir::open(&backup).unwrap(),
-        StateDir::open(&dta.path("state")),
-    );
+    let before = StateDir::open(&backup).unwrap();
+    let today = StateDir::open(&dta.path("state"));
     let today = today.unwrap();
     let old = [1, 2].map(|number| (dta.holder_key(number), dta.share(number)));
     let half = half_of(&dta, before.chain(), &old);

@@ -217,7 +217,8 @@ impl Solo {
                 std::thread::sleep(Duration::from_millis(200));
             }
             let client = HsmClient::connect(&hsm.socket()).unwrap();
-            let (chain, serial) = (self.chain(), client.token_info().unwrap().serial);
+            let chain = self.chain();
+            let serial = client.token_info().unwrap().serial;
             let mut keys = chain.current().hsm_keys.iter();
             let key = keys.find(|key| key.hsm.as_str() == serial).unwrap();
             assert!(
@@ -240,7 +241,8 @@ impl Solo {
         let chain = self.chain();
         let domain = &chain.current().domain.as_ref().unwrap().set;
         let share = self.share_of(&domain.set_id().to_string());
-        let (share, key) = (share.display().to_string(), key.display().to_string());
+        let share = share.display().to_string();
+        let key = key.display().to_string();
         let drill = [
             "ceremony", "drill", "--domain", "--backup", &backup, "--json",
         ];
@@ -322,7 +324,8 @@ pub(crate) fn moments(many: usize) -> Vec<usize> {
     let many = u64::try_from(many).unwrap();
     let mut dice = Dice::new();
     let moment = |part: u64| {
-        let (from, to) = (part * many / 8, (part + 1) * many / 8);
+        let from = part * many / 8;
+        let to = (part + 1) * many / 8;
         1 + from + dice.below((to - from).max(1))
     };
     let moments: Vec<u64> = match long() {
@@ -346,7 +349,8 @@ fn killed_at_random_moments_a_reshare_with_two_hsms_is_not_done_or_done_on_both(
 }
 
 fn kill_at_random_moments(found: impl Fn() -> Solo) {
-    let (mut solo, mut kills) = (found(), Kills::within(Duration::from_millis(500)));
+    let mut solo = found();
+    let mut kills = Kills::within(Duration::from_millis(500));
     let mut number = 0;
     while let Some(delay) = kills.next() {
         if number > 0 && number % KILLS_OF_ONE == 0 {
@@ -469,7 +473,8 @@ fn a_disk_that_is_full_at_any_write_leaves_the_old_set_or_the_new_one() {
     let disk = FullDisk::new();
     let mut solo = Solo::with_domain("full", &disk.under_an_authority());
     let stride = if long() { 1 } else { 4 };
-    let (mut failed, mut limit) = (0, 1);
+    let mut failed = 0;
+    let mut limit = 1;
     loop {
         let before = solo.epoch();
         let mut command = solo.reshare();

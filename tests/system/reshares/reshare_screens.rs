@@ -38,10 +38,14 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
     let directory = dta.arg("");
     let mut said = String::new();
 
-    let (first, second) = (dta.share(1), dta.share(2));
-    let (old, leaving, new) = (plan.key(1), dta.holder_key(2), plan.key(2));
+    let first = dta.share(1);
+    let second = dta.share(2);
+    let old = plan.key(1);
+    let leaving = dta.holder_key(2);
+    let new = plan.key(2);
     let text = |path: &std::path::PathBuf| path.display().to_string();
-    let (first, second) = (text(&first), text(&second));
+    let first = text(&first);
+    let second = text(&second);
     // A prompt names the key, and would wrap after a long path.
     let [old, leaving, new] = [old, leaving, new].map(|key| text(&key).replace(&directory, ""));
     let reshare = ["ceremony", "reshare", "reshare.toml"];
@@ -67,7 +71,9 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
             PASSPHRASE,
         )
     };
-    let (yes, pin, leave) = (("Continue? [y/N]", "y"), ("PIN: ", ""), ("Press Enter", ""));
+    let yes = ("Continue? [y/N]", "y");
+    let pin = ("PIN: ", "");
+    let leave = ("Press Enter", "");
     let words = dta.words_of(&plan.name(2));
     let heard = (SIX_WORDS, words.as_str());
     let answers = [
@@ -94,7 +100,8 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
     // The next reshare goes by mail, from the set just created to the same two holders.
     plan.write();
     let share = |number: u8| plan.share(number).display().to_string();
-    let (first, second) = (share(1), share(2));
+    let first = share(1);
+    let second = share(2);
     let at_the_desk = |more: &[&str]| {
         let arguments = [&["ceremony", "reshare"], more, &["--socket", &socket]].concat();
         at_a_terminal(&dta, &arguments, &[])

@@ -79,7 +79,8 @@ impl Pair {
         self.dta.authority.as_mut().unwrap().terminate();
         let path = self.dta.path("authority.toml");
         let text = std::fs::read_to_string(&path).unwrap();
-        let (first, second) = (self.dta.hsm.socket(), self.second.socket());
+        let first = self.dta.hsm.socket();
+        let second = self.second.socket();
         let text = text.replace(
             &format!("hsm_socket = {first:?}"),
             &format!("hsm_socket = {second:?}"),
@@ -211,11 +212,13 @@ pub fn gate(at: &Path, hsm: PathBuf, words: &[&str]) -> Arc<AtomicBool> {
             let Ok(server) = UnixStream::connect(&hsm) else {
                 continue;
             };
-            let (mut replies, mut back) =
-                (server.try_clone().unwrap(), client.try_clone().unwrap());
+            let mut replies = server.try_clone().unwrap();
+            let mut back = client.try_clone().unwrap();
             std::thread::spawn(move || std::io::copy(&mut replies, &mut back));
-            let (is_shut, words) = (Arc::clone(&is_shut), Arc::clone(&words));
-            let (mut client, mut server) = (client, server);
+            let is_shut = Arc::clone(&is_shut);
+            let words = Arc::clone(&words);
+            let mut client = client;
+            let mut server = server;
             std::thread::spawn(move || {
                 let mut bytes = [0; 4096];
                 while let Ok(count @ 1..) = client.read(&mut bytes) {
@@ -242,7 +245,8 @@ fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
     let second = started_hsm();
     let shut = gate(&socket, second.socket(), &["\"op\":\"destroy-key\""]);
     let mut pair = Pair::behind("owed", second, &socket);
-    let (serial, label) = (pair.serial(), pair.second.label().to_owned());
+    let serial = pair.serial();
+    let label = pair.second.label().to_owned();
     let said = flat(&Reshare::new(&pair.dta, 2, 3).run().ok());
     assert!(
         said.contains("the old seal key has not been destroyed yet"),
@@ -308,7 +312,8 @@ fn a_stranger_with_the_label_and_serial_number_of_the_second_hsm_is_refused_and_
     let pair = Pair::new("stranger");
     let serial = pair.serial();
     // The token looks the same, but holds a different node key.
-    let (client, node) = (pair.second.client(), pair.node());
+    let client = pair.second.client();
+    let node = pair.node();
     client.destroy_key(&node).unwrap();
     client.create_node_key(&node).unwrap();
     let said = flat(&Reshare::new(&pair.dta, 2, 3).run().failed(5));

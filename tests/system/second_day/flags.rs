@@ -119,7 +119,8 @@ fn out_replaces_only_an_empty_file_or_an_earlier_output_of_its_command() {
 #[test]
 fn a_login_that_is_set_up_refuses_each_flag_that_says_something_else() {
     let world = World::new();
-    let (east, west) = (world.dta("east"), world.dta("west"));
+    let east = world.dta("east");
+    let west = world.dta("west");
     let login = world.login(&[&east, &west]);
     let start = |flags: &str| {
         login.sh(&format!(

@@ -77,7 +77,8 @@ pub(super) fn join_as(
 #[test]
 fn a_third_d_ta_makes_a_group_and_a_fourth_replaces_a_lost_member() {
     let world = World::new();
-    let (east, west) = (world.dta("east"), world.dta("west"));
+    let east = world.dta("east");
+    let west = world.dta("west");
     let login = world.login(&[&east, &west]);
     let request = fs::read_to_string(world.path().join("login.request")).unwrap();
     assert_eq!(login.sh("dta login request --root .").ok(), request);

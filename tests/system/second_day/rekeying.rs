@@ -221,11 +221,13 @@ impl Machine {
 /// A thief has the login's directory and a backup, and acts before the alarm. Returns east, west and the login, at which
 /// only lee has not moved.
 fn six_commands_after_a_theft(world: &World, postgres: Option<&str>) -> [Machine; 3] {
-    let (east, west) = (world.dta("east"), world.dta("west"));
+    let east = world.dta("east");
+    let west = world.dta("west");
     let flags = postgres.map(|url| format!("--database '{url}' --database-password-file ../pass"));
     let mut login = world.login_with(&[&east, &west], &flags.unwrap_or_default());
     login.enrol("add", "lee");
-    let (sub, old_keys) = (login.user("kim")["id"].take(), login.published_keys());
+    let sub = login.user("kim")["id"].take();
+    let old_keys = login.published_keys();
 
     login.is_copied();
     login.refuses_forged_logins(postgres.is_some());
@@ -341,7 +343,8 @@ fn six_commands_lead_from_an_alarm_to_a_quiet_doctor_and_people_log_in_throughou
 #[test]
 fn revoked_keys_lock_nobody_out_and_a_request_from_before_the_theft_is_not_used() {
     let world = World::new();
-    let (east, west) = (world.dta("east"), world.dta("west"));
+    let east = world.dta("east");
+    let west = world.dta("west");
     let mut login = world.login(&[&east, &west]);
     login.enrol("add", "lee");
     let ask = "dta login request --new-keys --root . >../login.request; cat ../login.request";
@@ -426,7 +429,8 @@ fn revoked_keys_lock_nobody_out_and_a_request_from_before_the_theft_is_not_used(
 #[test]
 fn after_a_leak_without_an_alarm_the_doctor_remembers_a_forgotten_suspension() {
     let world = World::new();
-    let (east, west) = (world.dta("east"), world.dta("west"));
+    let east = world.dta("east");
+    let west = world.dta("west");
     let mut login = world.login(&[&east, &west]);
     east.sh("dta customer suspend localhost").ok();
     login

@@ -74,7 +74,8 @@ fn entries_seen(world: &World, directory: &str) -> u64 {
 #[test]
 fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
     let world = World::new();
-    let (mut east, west) = (world.dta("east"), world.dta("west"));
+    let mut east = world.dta("east");
+    let west = world.dta("west");
     let mut login = world.login(&[&east, &west]);
     login
         .sh(&format!(
@@ -157,7 +158,8 @@ fn each_machine_comes_back_from_its_folder_alone_and_a_second_time() {
 #[test]
 fn a_restore_that_is_run_again_brings_back_no_checkpoint_of_a_log_that_was_left_behind() {
     let world = World::new();
-    let (east, west) = (world.dta("east"), world.dta("west"));
+    let east = world.dta("east");
+    let west = world.dta("west");
     let login = world.login(&[&east, &west]);
     let asks = "dta request key --config etc/dta/login/customer.toml";
     let grow_beyond = |east: &Machine, size| {
@@ -205,10 +207,8 @@ fn a_customer_accepts_only_a_new_log_for_which_there_is_a_reason_and_keeps_the_o
     wait_for("a checkpoint", || {
         fetch_shares(&east).code == 0 && entries_seen(&world, "acme/seen") > 15
     });
-    let (seen, customer) = (
-        entries_seen(&world, "acme/seen"),
-        world.machine("customer", "none"),
-    );
+    let seen = entries_seen(&world, "acme/seen");
+    let customer = world.machine("customer", "none");
     let accept = |flags: &str| customer.sh(&format!("cd ../acme; dta request accept-log {flags}"));
     says(accept("").ok(), "no new log to accept");
     east.lose();
@@ -299,7 +299,8 @@ fn a_log_goes_on_if_it_has_survived_or_the_anchor_shows_that_its_copy_is_whole()
 #[test]
 fn a_folder_that_would_not_do_is_named_with_its_fault_and_nothing_is_written() {
     let world = World::new();
-    let (east, west) = (world.dta("east"), world.dta("west"));
+    let east = world.dta("east");
+    let west = world.dta("west");
     let login = world.login(&[&east, &west]);
     login
         .sh("dta backup --root . --recovery-key ../second-key")
@@ -772,7 +773,8 @@ fn a_second_attempt_from_a_later_copy_takes_that_copy_over_with_its_settings() {
 #[test]
 fn the_doctor_and_the_metrics_know_what_the_backups_lack_and_one_command_mends_an_earlier_site() {
     let world = World::new();
-    let (east, west) = (world.dta("east"), world.dta("west"));
+    let east = world.dta("east");
+    let west = world.dta("west");
     let mut login = world.login(&[&east, &west]);
     // As 0.4.0 has left it, with a key of its own outside its directory.
     let port = free_port();

@@ -381,7 +381,8 @@ fn a_changed_request_is_answered_only_after_its_difference_is_shown_and_accepted
         ),
     ] {
         ask_anew(root, arguments);
-        let (difference, in_force) = (format!("{asked}\n    until now  {before}\n"), policy());
+        let difference = format!("{asked}\n    until now  {before}\n");
+        let in_force = policy();
         let unasked = dta(accept);
         assert_eq!(unasked.stdout, "");
         let shown = unasked.failed(2);
@@ -616,7 +617,8 @@ fn a_founding_at_a_terminal_shows_its_plan_first_and_goes_on_where_it_stopped() 
 fn a_founding_that_is_killed_in_its_ceremony_is_finished_and_verified_by_the_same_command() {
     for step in ["[12/16]", "[15/16]", "The D-TA exists"] {
         let directory = directory();
-        let (root, port) = (directory.path(), free_port());
+        let root = directory.path();
+        let port = free_port();
         let found =
             format!("found east --public-authority localhost:{port} {SCRIPTED} --new-holder ann");
         let mut killed = command(root, &found);

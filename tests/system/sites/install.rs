@@ -440,7 +440,8 @@ fn demo_until(directory: &Path, flags: &[&str], text: &str) -> (Server, Vec<u32>
         demo.wait_until("a step further", || is_there() || progress() != seen);
     }
 
-    let (mut processes, mut next) = (vec![demo.id()], 0);
+    let mut processes = vec![demo.id()];
+    let mut next = 0;
     while let Some(&parent) = processes.get(next) {
         processes.extend(children_of(parent));
         next += 1;

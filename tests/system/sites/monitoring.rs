@@ -139,7 +139,8 @@ fn prometheus_answers_every_query_of_the_dashboard_and_raises_the_alert() {
         "scrape_configs": [{ "job_name": "dta", "static_configs": [{ "targets": site.ports.map(|port| format!("127.0.0.1:{port}")) }] }],
     });
     fs::write(site.dta.path("prometheus.yml"), config.to_string()).unwrap();
-    let (mut command, port) = (tool("prometheus"), free_port());
+    let mut command = tool("prometheus");
+    let port = free_port();
     command.args([
         "--config.file",
         &site.dta.arg("prometheus.yml"),

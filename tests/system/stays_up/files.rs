@@ -49,7 +49,8 @@ fn a_journal_that_is_removed_moved_or_cut_blocks_issuing_until_it_is_back() {
 #[test]
 fn a_database_that_is_moved_cut_or_removed_blocks_issuing_and_can_be_saved() {
     let mut site = Watched::new("database");
-    let (database, aside) = (site.dta.path("state/state.db"), site.dta.path("aside"));
+    let database = site.dta.path("state/state.db");
+    let aside = site.dta.path("aside");
     for file in [&database, &database.with_extension("db-wal")] {
         fs::rename(file, &aside).unwrap();
         assert!(site.is_blocked("state-displaced").contains("move it back"));
@@ -138,7 +139,8 @@ fn when_anchor_dir_hangs_all_advice_names_it_and_not_the_hsm() {
             ("DTA_HANG", &dta.arg("hang")),
         ])
     });
-    let (dta, anchor) = (&site.dta, site.dta.arg("anchor"));
+    let dta = &site.dta;
+    let anchor = site.dta.arg("anchor");
     fs::write(dta.path("hang"), "").unwrap();
     wait_for("a refusal", || site.ask() == 503);
     let status = site.is_blocked("unsigned");

@@ -103,7 +103,9 @@ fn restarts_behind_a_kept_socket_refuse_nobody_and_wait_for_no_stranger() {
     site.customer.lift_rate(&site.dta);
     site.dta.proxy.take().unwrap().terminate();
     append(&site.dta.path("proxy.toml"), "handshake_seconds = 3600\n");
-    let (dta, customer, log) = (&site.dta, &site.customer, site.dta.path("proxy.log"));
+    let dta = &site.dta;
+    let customer = &site.customer;
+    let log = site.dta.path("proxy.log");
     let socket = TcpListener::bind(("127.0.0.1", dta.port)).unwrap();
     let as_systemd = format!("exec 3<&0 </dev/null 2>>{log:?}; export LISTEN_FDS=1 LISTEN_PID=$$");
     let start = || {
@@ -112,7 +114,8 @@ fn restarts_behind_a_kept_socket_refuse_nobody_and_wait_for_no_stranger() {
             &log,
         )
     };
-    let (mut proxy, asked) = (start(), AtomicUsize::new(0));
+    let mut proxy = start();
+    let asked = AtomicUsize::new(0);
     let ask = || {
         let draft = customer.draft(
             dta,

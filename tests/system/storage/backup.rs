@@ -211,7 +211,8 @@ fn a_lost_log_is_begun_anew_and_its_first_entry_commits_to_the_lost_one() {
     // The operators have told the holders that the log they were shown is lost.
     for number in [1, 2] {
         let key = dta.holder_key(number).display().to_string();
-        let (forget, id) = (["holder", "forget-log", "--authority"], dta.authority_id());
+        let forget = ["holder", "forget-log", "--authority"];
+        let id = dta.authority_id();
         dta.dta(&[&forget[..], &[id, "--holder-key", &key]].concat())
             .ok();
     }

@@ -108,8 +108,10 @@ fn a_backup_from_before_a_change_of_hsms_is_refused_by_restore_and_by_a_drill_wi
     let second = started_hsm();
     dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
     let file = dta.arg("one.backup");
-    let (share, key) = (dta.share(1), dta.holder_key(1));
-    let (share, key) = (share.display().to_string(), key.display().to_string());
+    let share = dta.share(1);
+    let key = dta.holder_key(1);
+    let share = share.display().to_string();
+    let key = key.display().to_string();
     let said = dta
         .operator(&[
             "ceremony",

@@ -133,7 +133,8 @@ fn an_entry_after_a_stop_is_refused_and_the_remedy_works() {
 #[test]
 fn made_up_permits_put_no_revocation_off_and_the_auditor_hears_of_them() {
     let mut dta = Dta::unlocked("future");
-    let (acme, identity) = (Customer::of(&[&dta], "acme"), new_identity());
+    let acme = Customer::of(&[&dta], "acme");
+    let identity = new_identity();
     assert_eq!(acme.client_share(&dta, &identity).status, 200);
     let mut entry = last(&dta, "client-share");
     let index = entry["index"].as_u64().unwrap();
@@ -200,10 +201,8 @@ fn disk_and_anchor_put_back_together_are_noticed_by_the_token() {
     for command in [&["customer", "suspend", "acme"][..], &["lock"]] {
         let (mut dta, _acme) = with_older_copy("both");
         dta.operator(command).ok();
-        let (label, size) = (
-            format!("dta-log-{}", &dta.authority_id()[..16]),
-            dta.audit_entries().len(),
-        );
+        let label = format!("dta-log-{}", &dta.authority_id()[..16]);
+        let size = dta.audit_entries().len();
         wait_for("the token's checkpoint", || {
             let kept: Value =
                 serde_json::from_slice(&dta.hsm.client().get_data(&label).unwrap()).unwrap();
@@ -250,7 +249,8 @@ fn the_log_that_was_lost_does_not_come_back_in_place_of_the_new_one() {
 
 #[test]
 fn a_manifest_cut_from_the_chain_is_noticed_without_the_hsm() {
-    let (mut dta, second) = (Dta::unlocked("cut"), started_hsm());
+    let mut dta = Dta::unlocked("cut");
+    let second = started_hsm();
     dta.add_hsm(&second.socket(), "both", &[1, 3]).ok();
     stop(&mut dta);
     dta.hsm.kill();
@@ -269,7 +269,8 @@ fn a_change_is_answered_under_a_checkpoint_and_without_the_hsm_only_restrictions
     let mut dta = Dta::unlocked("covered");
     let acme = Customer::of(&[&dta], "acme");
     dta.operator(&["customer", "rotate", "acme"]).ok();
-    let (signed, rotated) = (signed_size(&dta), last(&dta, "master-key-created"));
+    let signed = signed_size(&dta);
+    let rotated = last(&dta, "master-key-created");
     assert!(signed > rotated["index"].as_u64().unwrap());
     assert!(rotated["registry_before"].is_string());
     assert_eq!(

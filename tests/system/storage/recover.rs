@@ -111,7 +111,8 @@ impl Red {
             arguments.extend([flag, value].map(String::from));
         }
         arguments.extend(self.key_arguments(holder));
-        let (out, scan) = (self.dta.path("out"), self.dta.path("scan.txt"));
+        let out = self.dta.path("out");
+        let scan = self.dta.path("scan.txt");
         let duplicate = || self.here(&arguments, &self.dta.hsm);
         with_a_scanner(&out, &scan, |page| page, duplicate).ok();
         std::fs::remove_file(self.dta.path(&share)).unwrap();

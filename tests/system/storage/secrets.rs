@@ -46,7 +46,8 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
             "identities": [identity, new_identity()], "from": crate::api::requests::day(0), "days": 2, "proof": true
         });
         let client = json!({ "identity": identity, "proof": true });
-        let (document, lines) = ("application/json", "application/x-ndjson");
+        let document = "application/json";
+        let lines = "application/x-ndjson";
         seen.open(&ask("/v1/client-shares", client, document));
         seen.open(&ask("/v1/server-shares", json!({}), document));
         seen.open(&ask("/v1/time-permits", days.clone(), document));
@@ -90,7 +91,8 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
     search.assert_in_none(&files);
     assert_written(&files, "state.db", &commitment);
     // Check that each log is useful evidence: it has debug output, and comes from this run.
-    let (token, id) = (dta.hsm.label().as_bytes(), dta.authority_id().as_bytes());
+    let token = dta.hsm.label().as_bytes();
+    let id = dta.authority_id().as_bytes();
     assert_written(&files, "hsm.log", token);
     for file in ["hsm.log", "authority.log", "proxy.log"] {
         assert_written(&files, file, b"DEBUG");

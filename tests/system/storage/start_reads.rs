@@ -12,7 +12,8 @@ fn every_file_that_a_start_and_an_unlock_look_at_is_in_the_threat_model() {
     let mut site = Dta::unlocked("reads");
     Customer::of(&[&site], "acme");
     site.authority.take().unwrap().terminate();
-    let (program, mut traced) = (authority_for(dta()), Command::new("strace"));
+    let program = authority_for(dta());
+    let mut traced = Command::new("strace");
     // With -D the authority is our child, and ends with the test.
     traced
         .args(["-D", "-f", "-e", "trace=%file", "-o", &site.arg("trace")])
@@ -29,10 +30,8 @@ fn every_file_that_a_start_and_an_unlock_look_at_is_in_the_threat_model() {
     let first_cells = String::from_iter(rows.filter_map(|row| row.split('|').nth(1)));
     let listed = Vec::from_iter(first_cells.split('`').skip(1).step_by(2));
 
-    let (trace, state) = (
-        std::fs::read_to_string(site.path("trace")).unwrap(),
-        site.arg("state/"),
-    );
+    let trace = std::fs::read_to_string(site.path("trace")).unwrap();
+    let state = site.arg("state/");
     let paths = trace
         .split('"')
         .filter_map(|path| path.strip_prefix(&state));

@@ -111,7 +111,8 @@ fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
     let listed = dta.operator(&["hsm", "list", "--json"]).ok();
     let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
     let text = |field: &str| listed["hsms"][0][field].as_str().unwrap().to_owned();
-    let (hsm, key) = (text("serial"), text("key"));
+    let hsm = text("serial");
+    let key = text("key");
     dta.authority.as_mut().unwrap().kill();
     // Simulates a later manifest that neither this disk nor this HSM has seen.
     let vkey = std::fs::read_to_string(dta.path("out/authority.vkey")).unwrap();

@@ -56,7 +56,8 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let mut terminal = dta.on_terminal("vt100", &drill);
     two_fail(&mut terminal, &share(1), "fred.holder");
     // A valid share from another set is refused by name, and nothing else is lost.
-    let (unlock, key) = (red.share("unlock", 1), dta.key_name(1));
+    let unlock = red.share("unlock", 1);
+    let key = dta.key_name(1);
     come(&mut terminal, &share(2), "gina.holder", &[PASSPHRASE]);
     terminal.agree();
     terminal.expect("share 2 of gina is accepted");

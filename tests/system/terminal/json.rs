@@ -65,7 +65,8 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
     dta.operator(&["session", "open"]).ok();
     dta.operator(&["session", "request", "--out", &dta.arg("request.txt")])
         .ok();
-    let (share, key) = (dta.share(1).display().to_string(), dta.key_name(1));
+    let share = dta.share(1).display().to_string();
+    let key = dta.key_name(1);
     let people = ["--share", &share, "--holder-key", &key, "--json"];
     let here = [&["unlock", "--socket", &socket][..], &people].concat();
     let elsewhere = ["unlock", "--remote", "request.txt", "--out", "answer.txt"];
@@ -110,10 +111,8 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
 fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printed() {
     let dta = Dta::unlocked("twin");
     let second = started_hsm();
-    let (new, socket) = (
-        second.socket().display().to_string(),
-        dta.arg("operator.sock"),
-    );
+    let new = second.socket().display().to_string();
+    let socket = dta.arg("operator.sock");
     let plan = dta.hsm_plan(&["--add", "--hsm-socket", &new]);
     let mut arguments = vec!["hsm", "add", &plan, "--hsm-socket", &new];
     arguments.extend(["--out", "hsm2", "--socket", &socket, "--json"]);

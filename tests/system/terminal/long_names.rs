@@ -144,8 +144,10 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let so_pin = long.dta.hsm.so_pin_path().display().to_string();
     let socket = long.dta.arg("operator.sock");
     let key = |long: &Long, person: &str| long.key(person);
-    let (one, two) = (key(&long, "1"), key(&long, "2"));
-    let (admin, domain) = (key(&long, "admin"), key(&long, "domain"));
+    let one = key(&long, "1");
+    let two = key(&long, "2");
+    let admin = key(&long, "admin");
+    let domain = key(&long, "domain");
 
     long.shows(&["ceremony", "check", "plan.toml"], &[]);
     long.shows(&["ceremony", "script", "plan.toml"], &[]);
@@ -174,7 +176,8 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     assert!(founded.contains(&long.name("domain")), "{founded}");
     let manifest = read_json(&long.dta, "out/manifest.json");
     let share = |long: &Long, kind: &str, index| long.share("out", &set_of(&manifest, kind), index);
-    let (first, second) = (share(&long, "unlock", 1), share(&long, "unlock", 2));
+    let first = share(&long, "unlock", 1);
+    let second = share(&long, "unlock", 2);
     long.shows(
         &["holder", "inspect", &first, "--holder-key", &one],
         &[("Passphrase for", PASSPHRASE)],
@@ -253,7 +256,8 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     desk(&long, &["ceremony", "reshare", "--abort"]);
     let here = ["--out", "reshare"];
     let here = [&reshare[..], &here, &approvals, &at_the_machine].concat();
-    let (new, red) = (key(&long, "unlocknew"), key(&long, "newdomain"));
+    let new = key(&long, "unlocknew");
+    let red = key(&long, "newdomain");
     let turn = |key| [("Key file", key), ("Passphrase for", PASSPHRASE)];
     let mut answers = Vec::new();
     answers.extend(turn(one.as_str()));

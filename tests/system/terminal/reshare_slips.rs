@@ -24,7 +24,8 @@ impl Reshare<'_> {
 
 /// Runs holder 1 at a remote terminal, up to the confirmation prompt.
 fn first_holder_answers_from_afar(dta: &Dta) -> Pty {
-    let (share, key) = (near(dta, &dta.share(1)), dta.key_name(1));
+    let share = near(dta, &dta.share(1));
+    let key = dta.key_name(1);
     let mut remote = vec!["ceremony", "reshare", "reshare.toml"];
     remote.extend(["--remote", "request.txt", "--share", &share]);
     remote.extend(["--holder-key", &key, "--out", "far", "--answer", "far.txt"]);

@@ -126,7 +126,8 @@ impl Room {
             )
             .unwrap()
         };
-        let (dave, bea) = (public("dave"), public("bea"));
+        let dave = public("dave");
+        let bea = public("bea");
         let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
         let plan = plan
             .replace("\"dave\"", "\"bea\"")
@@ -163,8 +164,10 @@ impl Room {
         again.answer(PASSPHRASE_FOR, PASSPHRASE);
         assert_ends(again, 6, &["-xena.approval already exists"]);
         self.dta.sh("dta ceremony approve plan.toml --holder-key yves.holder --passphrase-file passphrase").ok();
-        let (hsm, so_pin) = (self.dta.hsm.config_path(), self.dta.hsm.so_pin_path());
-        let (hsm, so_pin) = (hsm.display(), so_pin.display());
+        let hsm = self.dta.hsm.config_path();
+        let so_pin = self.dta.hsm.so_pin_path();
+        let hsm = hsm.display();
+        let so_pin = so_pin.display();
         let run = format!(
             "ceremony run plan.toml --approval . --state-dir state --hsm-config {hsm} --out out --so-pin-file {so_pin}"
         );
@@ -410,8 +413,10 @@ impl Room {
 
     /// Recovers the D-TA as it was founded, and hands the new token's SO PIN to the first admin set.
     fn recover(&mut self) {
-        let (hsm, so_pin) = (self.spare.config_path(), self.spare.so_pin_path());
-        let (hsm, so_pin) = (hsm.display(), so_pin.display());
+        let hsm = self.spare.config_path();
+        let so_pin = self.spare.so_pin_path();
+        let hsm = hsm.display();
+        let so_pin = so_pin.display();
         let (name, value) = self.spare.environment();
         self.dta.sh(&format!(
             "{}={} dta ceremony plan --authority east --hsm-config {hsm} --m 1 --holder-pub dave.holder.pub \

@@ -67,7 +67,8 @@ fn an_unlock_by_holders_elsewhere_shows_the_golden_screens() {
     operate(&mut said, &["session", "open", "--minutes", "120"]);
     operate(&mut said, &["session", "request", "--out", "request.txt"]);
     for number in [1, 3] {
-        let (share, key) = (dta.share(number), dta.holder_key(number));
+        let share = dta.share(number);
+        let key = dta.holder_key(number);
         let answer = format!("answer-{number}.txt");
         let arguments = [
             "unlock",
@@ -107,7 +108,8 @@ fn who_says_no_at_the_terminal_gives_nothing() {
     dta.operator(&["session", "open"]).ok();
     dta.operator(&["session", "request", "--out", &dta.arg("request.txt")])
         .ok();
-    let (share, key) = (dta.share(1).display().to_string(), dta.key_name(1));
+    let share = dta.share(1).display().to_string();
+    let key = dta.key_name(1);
     let arguments = [
         "unlock",
         "--remote",

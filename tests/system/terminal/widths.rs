@@ -48,7 +48,8 @@ fn every_screen_fits_eighty_columns() {
     );
     dta.run_ceremony().ok();
     dta.start();
-    let (share, socket) = (dta.share(1).display().to_string(), dta.arg("operator.sock"));
+    let share = dta.share(1).display().to_string();
+    let socket = dta.arg("operator.sock");
     let passphrase = ["--passphrase-file", "passphrase"];
     let with_key = |words: &[&'static str]| -> Vec<String> {
         let all = [words, &["--holder-key", key.as_str()], &passphrase[..]].concat();

@@ -66,7 +66,8 @@ impl Resharing {
 
     /// The request to the holders, and its progress.
     fn describe(&self) -> ReshareReply {
-        let (session, proposal) = (self.reshare.session(), self.reshare.proposal());
+        let session = self.reshare.session();
+        let proposal = self.reshare.proposal();
         ReshareReply {
             shares: self.shares.clone(),
             ..self.order.reply(session, proposal, self.progress())

@@ -58,7 +58,8 @@ impl Controller {
         controller: &mut ControllerState,
         mut order: Order<Plan>,
     ) -> Result<Resharing, Problem> {
-        let (chain, plan) = (controller.state.chain(), order.plan.clone());
+        let chain = controller.state.chain();
+        let plan = order.plan.clone();
         let hsm = |error| TokenError::Hsm(error).problem();
         let hsms = self.every_hsm(chain)?;
         if hsms
@@ -80,7 +81,8 @@ impl Controller {
 
         let dealing = Dealing::deal(&plan, &order.approved, chain, &mut UnwrapErr(SysRng))
             .map_err(|error| refusal(&error))?;
-        let (set_id, epoch) = (dealing.set_id(), dealing.epoch());
+        let set_id = dealing.set_id();
+        let epoch = dealing.epoch();
         order.note(steps::deal(&plan, set_id, epoch))?;
         let context = SealContext {
             authority: chain.authority_id(),
@@ -111,7 +113,8 @@ impl Controller {
             created: now()?,
         };
         let reshare = dealing.propose(facts, session, |bytes| self.sign_as_node(bytes))?;
-        let (next, current) = (reshare.manifest().hash(), chain.current().hash());
+        let next = reshare.manifest().hash();
+        let current = chain.current().hash();
         order.note(change::steps::manifest(next, current))?;
 
         let shares = reshare.sealed_shares().map_err(|error| refusal(&error))?;

@@ -92,7 +92,8 @@ async fn strangers_that_fill_their_places_keep_no_customer_out() {
     }
     while waiting.next().now_or_never().is_some() {}
     let body = format!(r#"{{"identity":"{}"}}"#, "ab".repeat(32));
-    let (names, key) = (&office.names, &office.customer_key);
+    let names = &office.names;
+    let key = &office.customer_key;
     let head = signed(
         names,
         key,
@@ -250,10 +251,8 @@ async fn a_change_that_nobody_waits_for_any_more_keeps_its_turn_and_its_place() 
     let mut gone = Box::pin(ask(&office, Call::Revoke, &named));
     assert!(past_turns(&mut gone, 1).is_none());
     drop(gone);
-    let (changes, acme) = (
-        &office.issuer.changes,
-        Party::Customer("acme".parse().unwrap()),
-    );
+    let changes = &office.issuer.changes;
+    let acme = Party::Customer("acme".parse().unwrap());
     assert_eq!(places(changes, &acme), MAX_CHANGES as usize / 2 - 1);
     let next = changes.enter(acme.clone(), 1).unwrap();
     assert!(next.turn().now_or_never().is_none());
@@ -271,7 +270,8 @@ async fn a_change_that_nobody_waits_for_any_more_keeps_its_turn_and_its_place() 
 fn order(office: &Office, identity: &str) -> Box<Order> {
     let body = serde_json::json!({ "identity": identity }).to_string();
     let key = &office.customer_key;
-    let (call, now) = (Call::Revoke, unix_seconds());
+    let call = Call::Revoke;
+    let now = unix_seconds();
     let head = signed(&office.names, key, call, body.as_bytes(), now);
     let arrived = arrived(call, &head, body.as_bytes());
     let decided = office

@@ -40,7 +40,8 @@ const REQUESTS: [(&str, Call, u8, Option<ProofVersion>); 7] = [
 #[ignore = "the guard runs it under valgrind"]
 fn the_requests_that_are_counted() {
     let (keyring, names, key, directory) = World::new().into_keyring();
-    let (memory, now) = (Memory::default(), NOW);
+    let memory = Memory::default();
+    let now = NOW;
     let log = new_log(&directory.path().join("audit"));
     let rounds = REQUESTS
         .into_iter()

@@ -119,17 +119,16 @@ impl<'a> Forger<'a> {
             &db,
             &format!("SELECT type FROM older.pragma_table_info('{table}')"),
         )?;
-        let (key, rest) = (&columns[0], columns[1..].join(", "));
+        let key = &columns[0];
+        let rest = columns[1..].join(", ");
         let made_up = types.iter().map(|kind| match kind.as_str() {
             "INTEGER" => "1",
             "TEXT" => "'{}'",
             _ => "zeroblob(32)",
         });
         let made_up = made_up.collect::<Vec<_>>().join(", ");
-        let (first, last) = (
-            format!("(SELECT min({key}) FROM {table})"),
-            format!("(SELECT max({key}) FROM {table})"),
-        );
+        let first = format!("(SELECT min({key}) FROM {table})");
+        let last = format!("(SELECT max({key}) FROM {table})");
         let sql = match deed {
             Deed::PutBack => {
                 format!("DELETE FROM {table}; INSERT INTO {table} SELECT * FROM older.{table}")
@@ -166,7 +165,8 @@ impl<'a> Forger<'a> {
             (entry["generation"], entry["registry"]) = (json!(generation), json!(root));
         }
         let bytes = base::json::canonical(&entry);
-        let (length, synced) = (bytes.len() as u32, journal.len() as u64);
+        let length = bytes.len() as u32;
+        let synced = journal.len() as u64;
         let head = [&b"DTAE"[..], &length.to_be_bytes(), &synced.to_be_bytes()].concat();
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), &bytes);
         journal.extend([&head[..], &checksum.to_be_bytes(), &bytes].concat());

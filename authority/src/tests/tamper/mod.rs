@@ -108,15 +108,18 @@ mod slow {
         let mut refused = 0;
         for killed in [false, true] {
             let trial = Trial::new(killed);
-            let (tables, events) = (tables(&trial.site), events(&trial.site));
+            let tables = tables(&trial.site);
+            let events = events(&trial.site);
             let start = events
                 .iter()
                 .find(|event| event["event"] == "start")
                 .unwrap();
             let forge = |forger: &mut Forger<'_>| {
                 for _ in 0..=forger.below(4) {
-                    let (deed, place) = (forger.pick(&DEEDS), forger.pick(&PLACES));
-                    let (table, event) = (forger.pick(&tables), forger.pick(&events));
+                    let deed = forger.pick(&DEEDS);
+                    let place = forger.pick(&PLACES);
+                    let table = forger.pick(&tables);
+                    let event = forger.pick(&events);
                     match forger.below(5) {
                         0 => forger.file(place, deed),
                         1 => forger.file(place, Deed::PutBack),

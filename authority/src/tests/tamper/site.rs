@@ -65,7 +65,8 @@ impl Site {
         let mut site = Self::found();
         site.run(false, |site, parts| {
             for (name, key) in CUSTOMERS.into_iter().zip(&site.keys) {
-                let (name, key_pem) = (name.to_owned(), key.verifying_key().to_pem());
+                let name = name.to_owned();
+                let key_pem = key.verifying_key().to_pem();
                 let add = Op::CustomerAdd {
                     name,
                     key_pem,
@@ -91,18 +92,14 @@ impl Site {
             site.answered = Some(head.clone());
             site.send(parts, Call::ClientShare, head, &about(FRESH))
                 .unwrap();
-            let (name, policy) = (
-                "limited".to_owned(),
-                toml::from_str("operations = ['time-permit']").unwrap(),
-            );
+            let name = "limited".to_owned();
+            let policy = toml::from_str("operations = ['time-permit']").unwrap();
             parts
                 .controller
                 .perform(Op::PolicySet { name, policy }, 0.into())
                 .unwrap();
-            let (name, keyid) = (
-                "robbed".to_owned(),
-                site.keys[2].verifying_key().keyid().to_owned(),
-            );
+            let name = "robbed".to_owned();
+            let keyid = site.keys[2].verifying_key().keyid().to_owned();
             parts
                 .controller
                 .perform(Op::KeyRevoke { name, keyid }, 0.into())
@@ -259,7 +256,8 @@ impl Site {
     }
 
     pub(super) fn found() -> Self {
-        let (hsm, directory) = (SoftHsm::start(), directory_in_memory());
+        let hsm = SoftHsm::start();
+        let directory = directory_in_memory();
         let path = |name: &str| directory.path().join(name);
         let holders =
             ["alice", "dora"].map(|name| HolderSecrets::generate(&name.parse().unwrap()).unwrap());

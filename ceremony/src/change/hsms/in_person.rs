@@ -29,7 +29,8 @@ use crate::terminal::{Echo, Turn, screens};
 use crate::unlock::SeenFile;
 
 pub(super) fn run(change: &HsmChange<'_>) -> Result {
-    let (args, out) = (change.args, change.out()?);
+    let args = change.args;
+    let out = change.out()?;
     let (plan, text) = change.plan()?;
     let turn = args.given().turn(Echo::Nowhere);
     let asks = turn == Turn::AtTerminal;
@@ -49,10 +50,8 @@ pub(super) fn run(change: &HsmChange<'_>) -> Result {
         print_notices(&plan.notices());
     }
 
-    let (named, need) = (
-        args.holder_keys.len(),
-        chain.current().unlock.threshold().m(),
-    );
+    let named = args.holder_keys.len();
+    let need = chain.current().unlock.threshold().m();
     let arrivals = (named > 0 || !asks)
         .then(|| Arrivals::of(&args.given()))
         .transpose()?;
@@ -119,7 +118,8 @@ impl Ceremony<'_> {
             screens::print(&hsms::describe(&examine(request.candidate(self.plan))?));
         }
 
-        let (signed, stays_open) = (self.progress.signed.clone(), !self.is_new);
+        let signed = self.progress.signed.clone();
+        let stays_open = !self.is_new;
         let sign = |key_file: &Path, key: &HolderSecrets| self.sign(key_file, key);
         match arrivals {
             Some(arrivals) => signers::in_order(arrivals, sign)?,

@@ -24,7 +24,8 @@ pub(super) fn commit(change: &HsmChange<'_>, request: &ChangeRequest, keys: &[&P
     remember(keys.iter().copied(), &done.chain)?;
     let files = completion.write(&done)?;
 
-    let (hash, done) = (done.chain.current().hash(), done.reply);
+    let hash = done.chain.current().hash();
+    let done = done.reply;
     if change.change == PlannedChange::Remove && done.unfinished.is_some() {
         urge_a_reshare();
     }

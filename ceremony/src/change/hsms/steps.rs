@@ -16,7 +16,8 @@ pub(super) fn sequence(plan: &HsmPlan, holders: usize) -> Vec<Step> {
 }
 
 pub(super) fn opened(plan: &HsmPlan) -> Step {
-    let (serial, label) = (&plan.token.serial, &plan.token.label);
+    let serial = &plan.token.serial;
+    let label = &plan.token.label;
     let line = format!(
         "{} HSM {serial}, token {label}, plan {}",
         plan.change, plan.hash

@@ -32,7 +32,8 @@ pub struct HsmPapers<'a> {
 /// # Errors
 /// [`Misfit`]: the first mismatch.
 pub fn verify_hsms(papers: HsmPapers<'_>) -> Result<Proven, Misfit> {
-    let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
+    let transcript = &papers.transcript.transcript;
+    let plan = papers.plan;
     if transcript.ceremony != plan.change.into() {
         return Err(Misfit::OtherCeremony);
     }

@@ -43,7 +43,8 @@ use crate::unlock::SeenFile;
 
 pub(super) fn run(args: &ReshareArgs) -> Result {
     let _quiet = args.asks().then(Quiet::begin);
-    let (path, out) = (args.plan()?, args.out()?);
+    let path = args.plan()?;
+    let out = args.out()?;
     let file = PlanFile::approved(path, &args.approvals)?;
     let plan = file.plan(is_json())?;
     let text = file.text;
@@ -385,7 +386,8 @@ impl Ceremony<'_> {
 
     /// Has a holder at the terminal choose the PINs of the new shares. Tells a script what that holder would have read.
     fn prepare_shares(&mut self, agreed: &Agreed<'_, Part<'_>>) -> Result {
-        let (name, takes_one) = (agreed.key().name(), !agreed.matter().new.is_empty());
+        let name = agreed.key().name();
+        let takes_one = !agreed.matter().new.is_empty();
         if self.args.asks() {
             choose_pins(agreed, &mut self.copies)?;
             if takes_one && agreed.key().public().recipient.is_hardware() {

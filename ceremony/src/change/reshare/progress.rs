@@ -38,7 +38,8 @@ pub(super) fn say_progress(request: &ChangeRequest, progress: &ReshareProgress) 
 
 fn board(request: &ChangeRequest, progress: &ReshareProgress) -> Vec<String> {
     let proposal = &request.proposal.proposal;
-    let (old, new) = (&request.chain.current().unlock, &proposal.manifest.unlock);
+    let old = &request.chain.current().unlock;
+    let new = &proposal.manifest.unlock;
 
     let mut lines = header(request, progress.session.left);
     for change in SetChange::between(request.chain.current(), &proposal.manifest) {

@@ -38,7 +38,8 @@ fn sections(plan: &Plan, in_force: &Manifest) -> Vec<Section> {
 }
 
 fn roles(plan: &Plan, in_force: &Manifest) -> Section {
-    let (old, new) = (in_force.unlock.threshold(), plan.unlock.threshold);
+    let old = in_force.unlock.threshold();
+    let new = plan.unlock.threshold;
     let told = format!(
         "Any {} of the {} current holders must attend, with share and key. All new holders must attend, with their \
          keys. Afterwards, any {} of the {} new holders can open this D-TA together, with the HSM.",

@@ -49,10 +49,8 @@ pub(super) fn change(change: &SetChange) -> Step {
 }
 
 pub(super) fn share(plan: &Plan, set: SetKind, index: ShareIndex, name: impl Display) -> Step {
-    let (of, n) = (
-        of_set(set),
-        plan.set(set).map_or(0, |set| set.threshold.n()),
-    );
+    let of = of_set(set);
+    let n = plan.set(set).map_or(0, |set| set.threshold.n());
     let line =
         format!("{of}share {index} of {n} written, read back and opened; {name} confirmed it");
     Step::new(SHARE, line)

@@ -109,7 +109,8 @@ pub(super) fn announce(
     files: &[PathBuf],
 ) -> Result {
     let Done { chain, reply } = done;
-    let (hash, set) = (chain.current().hash(), &chain.current().unlock);
+    let hash = chain.current().hash();
+    let set = &chain.current().unlock;
     let transcript = reply.papers.transcript.hash();
 
     if is_json() {

@@ -266,7 +266,8 @@ impl Room {
             model: "x".to_owned(),
             firmware: "1.0".to_owned(),
         };
-        let (word, manifest) = (&"...", self.reshare.manifest());
+        let word = &"...";
+        let manifest = self.reshare.manifest();
         let plan = &self.plan;
         let mut all = vec![
             plan.checked(),
@@ -276,7 +277,8 @@ impl Room {
             steps::k_hsm(),
             change::steps::manifest(word, word),
         ];
-        let (waivers, consented) = (successor.waivers.iter(), successor.consented.iter());
+        let waivers = successor.waivers.iter();
+        let consented = successor.consented.iter();
         all.extend(waivers.map(|waiver| steps::waiver(waiver.signer, &waiver.holder)));
         all.extend(consented.map(|holder| steps::consent(&holder.name)));
         let confirmations = successor.confirmations.iter();

@@ -34,7 +34,8 @@ pub struct ResharePapers<'a> {
 /// # Errors
 /// [`Misfit`]: the first mismatch.
 pub fn verify_reshare(papers: ResharePapers<'_>) -> Result<Proven, Misfit> {
-    let (transcript, plan) = (&papers.transcript.transcript, papers.plan);
+    let transcript = &papers.transcript.transcript;
+    let plan = papers.plan;
     if transcript.ceremony != CeremonyKind::Reshare {
         return Err(Misfit::OtherCeremony);
     }
@@ -118,7 +119,8 @@ fn waivers<'a>(
 /// Lists the holders whose shares the authority could not encrypt to the recipients in the manifest.
 fn one_time_keys(plan: &Plan) -> impl Iterator<Item = String> {
     plan.holders().filter_map(|holder| {
-        let (name, plugin) = (&holder.name, holder.recipient.plugin()?);
+        let name = &holder.name;
+        let plugin = holder.recipient.plugin()?;
         Some(format!(
             "{name} has confirmed a share for age-plugin-{plugin}; the audit log records the one-time key that it was \
              sent under as `reshare-key`"
@@ -161,7 +163,8 @@ fn check_manifests(
     chain: &ManifestChain,
     change: &Change<'_>,
 ) -> Result<(), Misfit> {
-    let (the, after) = ("the manifest", change.after);
+    let the = "the manifest";
+    let after = change.after;
     let set = &after.unlock;
 
     same(
@@ -277,7 +280,8 @@ fn check_confirmations<'c>(
     transcript: &ReshareTranscript,
     change: &Change<'c>,
 ) -> Result<Vec<&'c Holder>, Misfit> {
-    let (old, new) = (&change.before.unlock, &change.after.unlock);
+    let old = &change.before.unlock;
+    let new = &change.after.unlock;
     let hash = change.after.hash();
     let named = |set: &'c SetDescription, index, name: &quorum::Name| {
         set.holder(index).filter(|holder| holder.name == *name)
@@ -323,7 +327,8 @@ fn check_confirmations<'c>(
         }
     }
 
-    let (have, need) = (confirmed.len(), new.threshold().m());
+    let have = confirmed.len();
+    let need = new.threshold().m();
     if have < usize::from(need) {
         return Err(Misfit::TooFewConfirmed { have, need });
     }

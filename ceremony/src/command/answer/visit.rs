@@ -108,7 +108,8 @@ impl<'a> Visit<'a> {
         self.look_at_files()?;
         let seen = SeenFile::of(args.key_file(), args.seen.as_deref()).load()?;
 
-        let (mut waiting, mut told) = (Vec::new(), args.purpose.iter().copied().cycle());
+        let mut waiting = Vec::new();
+        let mut told = args.purpose.iter().copied().cycle();
         for (file, request) in args.requests.iter().zip(requests) {
             let told = told.next();
             match request.and_then(|request| self.check(file, request, told, &seen, &waiting)) {
@@ -260,7 +261,9 @@ impl<'a> Visit<'a> {
         key: &HolderSecrets,
         shares: &[OpenedShare],
     ) -> Result<Value> {
-        let (args, outbox, chain) = (self.args, outbox(&one.out), one.request.chain());
+        let args = self.args;
+        let outbox = outbox(&one.out);
+        let chain = one.request.chain();
         let share = fitting(chain, shares, |opened| opened.share().header());
         let header = || match fitting(chain, &self.headers, ShareHeader::clone) {
             Some(given) => Ok(Some(given.clone())),
@@ -350,7 +353,8 @@ impl<'a> Visit<'a> {
             .iter()
             .map(|(file, _)| file.to_string_lossy())
             .collect();
-        let (done, all) = (self.answered.len(), self.args.requests.len());
+        let done = self.answered.len();
+        let all = self.args.requests.len();
         let send = format!(
             "send the answers in {}, and see above for the rest",
             self.directory.display()

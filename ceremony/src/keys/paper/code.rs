@@ -77,7 +77,8 @@ pub(super) fn from_line(number: usize, text: &str) -> Result<[u16; DATA_WORDS], 
 /// Decodes the symbols of all lines into bytes, including the padding.
 pub(super) fn to_bytes(symbols: impl Iterator<Item = u16>) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let (mut held, mut bits) = (0u32, 0);
+    let mut held = 0u32;
+    let mut bits = 0;
 
     for symbol in symbols {
         held = held << BITS | u32::from(symbol);
@@ -114,7 +115,8 @@ fn check(number: usize, symbols: &[u16; WORDS]) -> Result<(), PaperError> {
 }
 
 fn add_check(symbols: &mut [u16; WORDS], n: u16) {
-    let (first, second) = (power(WORDS - 2), power(WORDS - 1));
+    let first = power(WORDS - 2);
+    let second = power(WORDS - 1);
     let sum = symbols.iter().fold(n, |sum, symbol| sum ^ symbol);
     let weighted = weigh(symbols) ^ times(n, power(WORDS));
     let last = times(weighted ^ times(sum, first), inverse(first ^ second));

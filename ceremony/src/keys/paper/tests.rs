@@ -74,9 +74,11 @@ fn a_colleague_cannot_open_a_page() {
 #[test]
 fn a_page_may_carry_a_pin_and_a_page_without_a_key_needs_more_than_digits() {
     let dealt = Dealt::new(1, 1);
-    let (share, holder) = (&dealt.shares[0], &dealt.holders[0]);
+    let share = &dealt.shares[0];
+    let holder = &dealt.holders[0];
     let recipient = &holder.public().recipient;
-    let (digits, phrase) = (pin("2468"), pin("eleven otters row upstream"));
+    let digits = pin("2468");
+    let phrase = pin("eleven otters row upstream");
     for (protection, right) in [
         (Protection::KeyAndPin(recipient, &digits), &digits),
         (Protection::Passphrase(&phrase), &phrase),

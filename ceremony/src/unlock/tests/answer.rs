@@ -79,7 +79,9 @@ fn a_made_up_authority_with_the_real_roster_is_refused() {
     };
     let made_up = ManifestChain::verify(vec![signed]).unwrap();
 
-    let (session, share, seen) = (room.open(), room.share(1), Seen::default());
+    let session = room.open();
+    let share = room.share(1);
+    let seen = Seen::default();
     let question = Question {
         session: session.document(),
         chain: &made_up,
@@ -103,7 +105,8 @@ fn a_made_up_authority_with_the_real_roster_is_refused() {
 #[test]
 fn an_epoch_or_manifest_that_contradicts_what_the_holder_saw_is_refused() {
     let room = Room::new(2, 3);
-    let (session, share) = (room.open(), room.share(1));
+    let session = room.open();
+    let share = room.share(1);
     let authority = room.dealt.chain.authority_id();
     let attempt = |seen: &Seen| {
         let question = Question {
@@ -207,11 +210,14 @@ fn a_manifest_that_follows_within_its_epoch_is_newer_and_the_one_before_it_is_th
         signatures: vec![signature],
     };
     dealt.chain.append(signed).unwrap();
-    let (authority, epoch) = (before.authority_id(), Epoch::new(1));
-    let (first, second) = (before.current().hash(), dealt.chain.current().hash());
+    let authority = before.authority_id();
+    let epoch = Epoch::new(1);
+    let first = before.current().hash();
+    let second = dealt.chain.current().hash();
     let mut room = Room::of(dealt);
     let attempt = |room: &Room, manifest: ManifestHash| {
-        let (session, share) = (room.open(), room.share(1));
+        let session = room.open();
+        let share = room.share(1);
         let mut seen = Seen::default();
         seen.remember(authority, epoch, manifest);
         let question = Question {
@@ -261,7 +267,8 @@ fn who_came_and_who_went_since_the_holder_answered_last_is_said_by_name() {
     let authority = genesis.authority_id();
     seen.remember(authority, Epoch::new(1), genesis.current().hash());
     let room = Room::of(dealt);
-    let (session, share) = (room.open(), room.share(1));
+    let session = room.open();
+    let share = room.share(1);
     let question = |seen| Question {
         session: session.document(),
         chain: &room.dealt.chain,
@@ -301,13 +308,15 @@ fn a_new_share_goes_to_no_other_successor_that_the_old_holders_sign() {
     let dealt = Dealt::new(2, 3);
     let genesis = dealt.chain.clone();
     let mut room = Room::of(reshared(dealt).0);
-    let (authority, true_chain) = (genesis.authority_id(), room.dealt.chain.clone());
+    let authority = genesis.authority_id();
+    let true_chain = room.dealt.chain.clone();
     // What a holder's tool has stored when the holder has taken the new share.
     let mut seen = Seen::default();
     seen.remember(authority, Epoch::new(1), genesis.current().hash());
     seen.remember_dealt(authority, true_chain.current());
     let attempt = |room: &Room, seen: &Seen| {
-        let (session, share) = (room.open(), room.share(1));
+        let session = room.open();
+        let share = room.share(1);
         let question = Question {
             session: session.document(),
             chain: &room.dealt.chain,
@@ -362,7 +371,9 @@ fn a_new_share_goes_to_no_other_successor_that_the_old_holders_sign() {
 #[test]
 fn a_clock_that_is_a_little_wrong_is_said_and_answered() {
     let room = Room::new(1, 1);
-    let (session, share, seen) = (room.open(), room.share(1), Seen::default());
+    let session = room.open();
+    let share = room.share(1);
+    let seen = Seen::default();
     let skew = |now| {
         let question = Question {
             session: session.document(),
@@ -405,8 +416,11 @@ fn clocks_that_disagree_are_said() {
 
 #[test]
 fn another_holders_key_with_this_share_is_refused() {
-    let (room, other) = (Room::new(2, 3), Room::new(2, 3));
-    let (session, share, seen) = (room.open(), room.share(1), Seen::default());
+    let room = Room::new(2, 3);
+    let other = Room::new(2, 3);
+    let session = room.open();
+    let share = room.share(1);
+    let seen = Seen::default();
     let with = |holder| {
         let question = Question {
             session: session.document(),
@@ -466,12 +480,14 @@ fn documents_and_envelopes_survive_json_and_refuse_what_they_do_not_know() {
 fn a_log_that_was_cut_since_the_holder_saw_it_is_not_answered() {
     let room = Room::new(2, 3);
     let authority = room.dealt.chain.authority_id();
-    let (epoch, manifest) = (Epoch::new(1), room.dealt.chain.current().hash());
+    let epoch = Epoch::new(1);
+    let manifest = room.dealt.chain.current().hash();
     let attempt = |log: Checkpoint| {
         let mut seen = Seen::default();
         seen.remember(authority, epoch, manifest);
         seen.remember_log(authority, log, None);
-        let (session, share) = (room.open(), room.share(1));
+        let session = room.open();
+        let share = room.share(1);
         let question = Question {
             session: session.document(),
             chain: &room.dealt.chain,
@@ -515,8 +531,10 @@ fn a_log_that_was_cut_since_the_holder_saw_it_is_not_answered() {
 #[test]
 fn another_program_or_configuration_than_the_same_node_had_before_is_told_apart() {
     let room = Room::new(2, 3);
-    let (session, share) = (room.open(), room.share(1));
-    let (id, now) = (room.dealt.chain.authority_id(), session.document());
+    let session = room.open();
+    let share = room.share(1);
+    let id = room.dealt.chain.authority_id();
+    let now = session.document();
     let recognised = |seen: &Seen| {
         let question = Question {
             session: now,

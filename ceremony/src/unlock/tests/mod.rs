@@ -88,7 +88,8 @@ fn a_duplicate_is_named_and_counts_once() {
 
 #[test]
 fn a_stranger_is_refused_before_anything_is_opened() {
-    let (room, other) = (Room::new(2, 3), Room::new(2, 3));
+    let room = Room::new(2, 3);
+    let other = Room::new(2, 3);
     let mut session = room.open();
     session
         .accept(&room.answer(1, &session), room.later(1))
@@ -137,7 +138,8 @@ fn a_stranger_is_refused_before_anything_is_opened() {
 #[test]
 fn an_envelope_replayed_to_another_session_is_refused() {
     let room = Room::new(2, 3);
-    let (first, mut second) = (room.open(), room.open());
+    let first = room.open();
+    let mut second = room.open();
     let envelope = room.answer(1, &first);
     assert_eq!(
         second.accept(&envelope, room.later(1)),
@@ -176,7 +178,8 @@ fn a_roster_holders_undecryptable_answer_is_named() {
 
 #[test]
 fn wrong_holder_damaged_and_foreign_shares_get_their_verdicts_and_others_are_kept() {
-    let (room, other) = (Room::new(2, 3), Room::new(2, 3));
+    let room = Room::new(2, 3);
+    let other = Room::new(2, 3);
     let mut session = room.open();
     session
         .accept(&room.answer(3, &session), room.later(1))

@@ -146,7 +146,8 @@ fn long<T>(everyday: T, long: T) -> T {
 fn the_holders_own_tool_gives_the_same_verdicts_before_anything_leaves_the_machine() {
     let entry = Entry::new(2, 3);
     let dir = tempfile::tempdir().unwrap();
-    let (room, session) = (&entry.room, &entry.session);
+    let room = &entry.room;
+    let session = &entry.session;
     let refused = |share: &Share| {
         let own = &room.holder(1).public().recipient;
         let path = crate::keys::sharefile::write(dir.path(), 1, share, own).unwrap();

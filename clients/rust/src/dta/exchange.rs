@@ -320,7 +320,8 @@ impl Dta {
     /// Fetches the response key. A pinned node key must certify it, it must not be older than one seen before, and it
     /// must have signed this reply.
     pub(super) async fn fetch_response_key(&self) -> Result<VerifyingKey, DtaError> {
-        let (before, newest) = (self.log.before()?, self.seen_key.newest()?);
+        let before = self.log.before()?;
+        let newest = self.seen_key.newest()?;
         let (reply, claim) = self.ask_for_response_key(before).await?;
         if reply.status != 200 {
             return Err(unverified(&reply, ResponseError::Unsigned));

@@ -42,7 +42,8 @@ impl Dta {
         by: &By,
         too_late: impl Fn() -> Late,
     ) -> Result<Revocations, DtaError> {
-        let (mut all, mut query) = (Revocations::default(), RevocationQuery::default());
+        let mut all = Revocations::default();
+        let mut query = RevocationQuery::default();
         for number in 1.. {
             let ask = Ask {
                 query: query.to_text(),

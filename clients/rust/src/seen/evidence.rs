@@ -61,7 +61,8 @@ impl Evidence {
     pub(super) fn heads(&self) -> io::Result<Vec<TreeHead>> {
         let head = |name: &str| {
             let (size, root) = name.strip_suffix(".checkpoint")?.split_once('-')?;
-            let (size, root) = (size.parse().ok()?, root.parse().ok()?);
+            let size = size.parse().ok()?;
+            let root = root.parse().ok()?;
             Some(TreeHead { size, root })
         };
 

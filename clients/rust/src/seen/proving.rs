@@ -47,7 +47,8 @@ where
     let (round, kept) = log.blocking(SeenLog::begin_round).await?;
 
     // Each call also proves the checkpoint that the previous call has led to.
-    let (mut carried, mut missing) = (None, None);
+    let mut carried = None;
+    let mut missing = None;
     for batch in kept.chunks(MAX_PROOF_SIZES - 1).take(most_calls) {
         let heads = Vec::from_iter(batch.iter().copied().chain(carried));
         let sizes = heads.iter().map(|head| head.size).collect();
@@ -68,7 +69,8 @@ where
             match valid_proof(head, &current, &proofs) {
                 Some(proof) if proof.root == head.root => extended.push(head),
                 Some(proof) => {
-                    let (current, proof) = (current.clone(), proof.clone());
+                    let current = current.clone();
+                    let proof = proof.clone();
                     let record =
                         move |log: &SeenLog| log.record_fork(round, head, &current, &proof);
                     log.blocking(record).await?;
@@ -101,7 +103,8 @@ pub(crate) fn valid_proof<'a>(
     proofs: &'a [LogProof],
 ) -> Option<&'a LogProof> {
     let proof = proofs.iter().find(|proof| proof.size == kept.size)?;
-    let (size, root) = (proof.size, proof.root);
+    let size = proof.size;
+    let root = proof.root;
     (current
         .head()
         .extends(TreeHead { size, root }, &proof.hashes))

@@ -23,7 +23,8 @@ struct Group {
 impl Group {
     /// Any two parties. Each member has one of these numbers.
     async fn of(numbers: &[u8]) -> Self {
-        let (customer, whole) = (Customer::new(), <MasterSecret>::random().unwrap());
+        let customer = Customer::new();
+        let whole = <MasterSecret>::random().unwrap();
         let parts = whole.deal(&Weight::one(), 2, 4).unwrap().values;
         let mut dtas = Vec::new();
         for (name, number) in NAMES.into_iter().zip(numbers) {
@@ -150,7 +151,8 @@ async fn each_member_in_turn_may_hang_be_sealed_or_lie_and_is_named() {
 #[tokio::test]
 async fn a_member_that_answers_but_does_not_issue_is_named_until_it_issues() {
     let group = Group::of(&[1, 2, 3]).await;
-    let (client, recipient) = (group.client(), RecipientKey::derive(&[7; 32]).public());
+    let client = group.client();
+    let recipient = RecipientKey::derive(&[7; 32]).public();
     // These calls wait for every member.
     let issue = || client.sealed_client_shares_for(&ALICE, recipient, PATIENT);
     group.dtas[2].play(Trick::Refuse);
@@ -213,7 +215,8 @@ async fn calls_do_not_pile_up_at_a_member_that_hangs_but_it_is_asked_when_it_is_
 #[tokio::test]
 async fn sealed_shares_come_from_t_parties_at_least_and_from_all_for_the_patient() {
     let group = Group::of(&[1, 2, 3]).await;
-    let (client, recipient) = (group.client(), RecipientKey::derive(&[7; 32]).public());
+    let client = group.client();
+    let recipient = RecipientKey::derive(&[7; 32]).public();
     assert_eq!(
         client
             .sealed_client_shares_for(&ALICE, recipient, PATIENT)
@@ -260,10 +263,8 @@ async fn a_revocation_is_in_force_once_the_parties_without_it_are_too_few() {
 #[tokio::test]
 async fn a_file_that_is_no_group_is_refused_with_the_reason() {
     let group = Group::of(&[1, 2, 3]).await;
-    let (whole, part) = (
-        group.whole.commitment().to_string(),
-        group.dtas[2].commitment.to_string(),
-    );
+    let whole = group.whole.commitment().to_string();
+    let part = group.dtas[2].commitment.to_string();
     let other = <MasterSecret>::random().unwrap().commitment().to_string();
     let table = &group.config[group.config.find("[group]").unwrap()..];
     for (from, to, said) in [

@@ -321,7 +321,8 @@ impl TestDta {
 async fn serve(listener: TcpListener, acceptor: TlsAcceptor, state: Arc<Mutex<State>>) {
     loop {
         let (tcp, _) = listener.accept().await.unwrap();
-        let (acceptor, state) = (acceptor.clone(), Arc::clone(&state));
+        let acceptor = acceptor.clone();
+        let state = Arc::clone(&state);
         tokio::spawn(async move {
             // The handshake fails here if the client does not trust the certificate.
             let Ok(tls) = acceptor.accept(tcp).await else {

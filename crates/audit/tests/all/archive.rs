@@ -272,7 +272,8 @@ fn the_tiles_of_an_archived_log_are_to_be_kept_and_can_be_made_again_from_the_ar
 
 /// All files under a folder, as relative paths.
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let (mut found, mut folders) = (Vec::new(), vec![folder.to_owned()]);
+    let mut found = Vec::new();
+    let mut folders = vec![folder.to_owned()];
     while let Some(next) = folders.pop() {
         for item in fs::read_dir(next).unwrap() {
             let path = item.unwrap().path();

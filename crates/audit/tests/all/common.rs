@@ -410,7 +410,8 @@ pub fn renumber(entries: &mut [Vec<u8>], first: u64) {
 /// A log of 20 entries. The first 10 are in a shard closed by an HSM that is no longer in the verifier key.
 pub fn closed_by_a_removed_hsm() -> Place {
     let mut place = Place::new();
-    let (removed, left) = (Node::of_log(7, 9), Node::new(7));
+    let removed = Node::of_log(7, 9);
+    let left = Node::new(7);
     place.node = removed;
     let log = place.create();
     append_up_to(&log, 10);

@@ -140,7 +140,8 @@ fn the_latch_in_the_anchor_directory_counts_when_the_logs_own_disk_takes_none() 
 
 #[test]
 fn a_log_goes_on_by_itself_once_its_disk_has_room_and_tells_of_the_outage() {
-    let (mut place, clock) = (Place::new(), HandClock::at(NOON));
+    let mut place = Place::new();
+    let clock = HandClock::at(NOON);
     let disk = Disk::mount(&place.dir(), 128);
     place.options.clock = clock.clone();
     let log = place.create();

@@ -40,7 +40,8 @@ fn child() {
         anchor_dir: std::env::var_os(ANCHOR).map(PathBuf::from),
         ..Options::default()
     };
-    let (directory, key) = (Path::new(&directory), Node::new(7).key);
+    let directory = Path::new(&directory);
+    let key = Node::new(7).key;
     if std::env::var_os(UNBLOCK).is_some() {
         let cleared = Log::unblock(directory, &key, options, 0.into()).unwrap();
         return println!("> cleared: {}", cleared.is_some());

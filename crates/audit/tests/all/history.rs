@@ -147,7 +147,8 @@ fn a_share_that_had_to_be_refused_is_called_out() {
 
 #[test]
 fn an_unlock_without_its_quorum_is_called_out() {
-    let (alice, both) = (holders(&["alice"]), holders(&["alice", "bob"]));
+    let alice = holders(&["alice"]);
+    let both = holders(&["alice", "bob"]);
     only_the_last_is_impossible(
         &[unlocked(Set { m: 1, ..set(1) }, alice.clone())],
         "by only 1 of the 2 required holders",

@@ -63,10 +63,8 @@ async fn an_entry_is_written_even_if_the_announced_next_one_never_comes() {
 async fn a_batch_waits_only_as_long_as_its_least_patient_entry() {
     let place = Place::new();
     let log = place.create();
-    let (hour, before) = (
-        std::time::Duration::from_secs(3_600),
-        log.statistics().syncs,
-    );
+    let hour = std::time::Duration::from_secs(3_600);
+    let before = log.statistics().syncs;
     let first = log.append_among(client_share(0), true, hour);
     let second = log.append_among(client_share(1), true, audit::PATIENCE);
     assert_eq!(second.await.unwrap().index, 1);
@@ -92,11 +90,13 @@ fn a_log_of_many_blocks_opens_in_order_and_its_damage_is_found() {
     append_up_to(&log, SIZE);
     let head = log.tree_head();
     drop(log);
-    let (path, shown) = (place.path("journal"), entries(&place.dir()));
+    let path = place.path("journal");
+    let shown = entries(&place.dir());
     let good = fs::read(&path).unwrap();
     assert!(good.len() > 3 << 20);
 
-    let (mut visited, options) = (Vec::new(), place.options.clone());
+    let mut visited = Vec::new();
+    let options = place.options.clone();
     let (log, _) = Log::open_with(&place.dir(), &place.node.key, options, |entry, _| {
         visited.push((entry.index, entry.offset));
     })
@@ -202,7 +202,8 @@ fn a_log_without_its_checkpoint_is_refused() {
 
 #[test]
 fn the_log_of_another_authority_is_refused() {
-    let (place, other) = (Place::filled(3, 0), Node::new(8));
+    let place = Place::filled(3, 0);
+    let other = Node::new(8);
     let error = Log::open(&place.dir(), &other.key, Options::default()).unwrap_err();
     assert!(
         chain(&error).contains("it belongs to the log \"dta/0707"),
@@ -772,7 +773,8 @@ fn after_a_step_back_the_time_stands_still_and_only_a_signed_wall_lets_a_start_g
 fn a_file_with_other_entries_is_not_taken_for_the_journal() {
     let place = Place::filled(3, 0);
     let (log, _) = place.open().unwrap();
-    let (journal, moved) = (place.path("journal"), place.path("journal.1"));
+    let journal = place.path("journal");
+    let moved = place.path("journal.1");
     fs::rename(&journal, &moved).unwrap();
     fs::copy(&moved, &journal).unwrap();
     common::rewrite(&journal, 1);

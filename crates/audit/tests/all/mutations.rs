@@ -22,7 +22,8 @@ fn world() -> Place {
 
 /// Every file with log data. `reserve` only holds space.
 fn files(place: &Place) -> Vec<PathBuf> {
-    let (mut found, mut folders) = (Vec::new(), vec![place.dir()]);
+    let mut found = Vec::new();
+    let mut folders = vec![place.dir()];
     while let Some(folder) = folders.pop() {
         for item in fs::read_dir(folder).unwrap() {
             let path = item.unwrap().path();
@@ -46,7 +47,8 @@ fn random(below: usize) -> usize {
 /// One mutation of these bytes, with its name. `None` means that the file is deleted.
 fn mutate(good: &[u8]) -> (&'static str, Option<Vec<u8>>) {
     let mut bytes = good.to_vec();
-    let (at, other) = (random(bytes.len()), random(bytes.len()));
+    let at = random(bytes.len());
+    let other = random(bytes.len());
     let length = 1 + random((bytes.len() - at.max(other)).min(600));
     match random(7) {
         0 => ("dropped", None),

@@ -206,7 +206,8 @@ fn what_a_later_checkpoint_covers_that_was_seen_is_read_as_signed() {
 #[test]
 fn a_closed_shard_that_nobody_signed_is_refused() {
     let mut place = Place::new();
-    let (stranger, node) = (Node::of_log(7, 9), Node::new(7));
+    let stranger = Node::of_log(7, 9);
+    let node = Node::new(7);
     let both = node.key.clone().or([stranger.key.clone()]).unwrap();
     let log = place.create();
     append_up_to(&log, 10);

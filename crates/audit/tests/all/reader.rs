@@ -90,10 +90,8 @@ mod slow {
     #[test]
     fn an_independent_reader_checks_proofs_and_refuses_changed_ones() {
         let (place, vkey, checkpoints) = world();
-        let (proof, old) = (
-            place.root.path().join("proof"),
-            place.root.path().join("old"),
-        );
+        let proof = place.root.path().join("proof");
+        let old = place.root.path().join("old");
         for index in [0, 19, 255, 256, 299, 300, 309] {
             let made = InclusionProof::make(&place.dir(), &checkpoints[2], index)
                 .unwrap()

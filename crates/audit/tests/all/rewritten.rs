@@ -88,10 +88,8 @@ fn an_entry_that_was_dropped_is_named_and_not_the_end_or_the_next_shard() {
         entries.remove(at);
         renumber(&mut entries, first);
         forge(&path, &entries);
-        let (index, said) = (
-            first + at as u64,
-            check(&copy, &[]).unwrap_err().to_string(),
-        );
+        let index = first + at as u64;
+        let said = check(&copy, &[]).unwrap_err().to_string();
         let named = format!("entry {index} at byte ");
         assert!(said.starts_with(&named), "{said}");
         assert!(said.contains(&path.display().to_string()), "{said}");

@@ -8,7 +8,9 @@ use crate::common::*;
 #[test]
 fn neither_a_later_checkpoint_nor_a_later_shard_makes_an_unsigned_entry_count() {
     let place = Place::filled(3, 0);
-    let (hsm, key, reason) = ("a".to_owned(), "k".to_owned(), "removed".to_owned());
+    let hsm = "a".to_owned();
+    let key = "k".to_owned();
+    let reason = "removed".to_owned();
     place
         .open()
         .unwrap()
@@ -21,7 +23,8 @@ fn neither_a_later_checkpoint_nor_a_later_shard_makes_an_unsigned_entry_count() 
     place.checkpoint(&log);
     drop(log);
 
-    let (mut unsigned, mut carried) = (Vec::new(), None);
+    let mut unsigned = Vec::new();
+    let mut carried = None;
     let read = place.open().unwrap().0.read_back(|entry, weight| {
         unsigned.extend((!weight.is_signed()).then_some(entry.index));
         if let Ok(Event::ShardOpened { destroyed, .. }) = entry.event() {

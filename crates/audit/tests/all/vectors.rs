@@ -190,10 +190,8 @@ fn todays_log_is_byte_for_byte_the_pinned_one() {
     let root = tempfile::tempdir().unwrap();
     write_all(root.path(), &Node::new(7));
     for name in ["journal", "checkpoint", "authority.vkey"] {
-        let (written, pinned) = (
-            fs::read(root.path().join(name)).unwrap(),
-            fs::read(vectors().join("log").join(name)),
-        );
+        let written = fs::read(root.path().join(name)).unwrap();
+        let pinned = fs::read(vectors().join("log").join(name));
         assert_eq!(
             String::from_utf8_lossy(&written),
             String::from_utf8_lossy(&pinned.unwrap()),

@@ -59,7 +59,8 @@ fn keys_and_cosignatures_are_those_of_the_specification() {
 #[test]
 fn a_witness_follows_a_log_that_grows() {
     let (place, [first, second, third]) = grown();
-    let (secret, key) = (witness(), &place.node.key);
+    let secret = witness();
+    let key = &place.node.key;
     let mut last = secret.cosign(&first, None, None, noon(0)).unwrap();
     for (number, new) in [&second, &third].into_iter().enumerate() {
         let proof = ConsistencyProof::make(&place.dir(), &last, new).unwrap();
@@ -77,7 +78,8 @@ fn a_witness_follows_a_log_that_grows() {
 #[test]
 fn a_cut_a_forked_and_an_unproven_log_are_not_cosigned() {
     let (place, [first, second, third]) = grown();
-    let (secret, key) = (witness(), &place.node.key);
+    let secret = witness();
+    let key = &place.node.key;
     let last = secret.cosign(&second, None, None, noon(5)).unwrap();
     let refused = |new: &Checkpoint, proof: Option<&ConsistencyProof>, now| {
         let proof = proof.map(|proof| (proof, key));

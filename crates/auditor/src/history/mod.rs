@@ -79,10 +79,12 @@ fn mark_of(text: &str) -> Mark {
 
 impl Act {
     pub(crate) fn of(entry: &Entry<'_>) -> Self {
-        let (fields, time) = (&entry.envelope, entry.time);
+        let fields = &entry.envelope;
+        let time = entry.time;
         let text = |field| fields.get(field).unwrap_or_default();
         let issue = |operation| {
-            let (keyid, nonce) = (mark(text(Field::KeyId)), text(Field::Nonce));
+            let keyid = mark(text(Field::KeyId));
+            let nonce = text(Field::Nonce);
             Kind::Issue(Issue {
                 operation,
                 customer: mark(text(Field::Customer)),

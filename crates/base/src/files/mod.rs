@@ -327,7 +327,8 @@ pub fn check_secret(path: &Path) -> Result<(), FileError> {
         return Ok(());
     };
 
-    let (path, mode) = (path.to_owned(), facts.mode() & 0o777);
+    let path = path.to_owned();
+    let mode = facts.mode() & 0o777;
     let for_the_group = if facts.uid() == 0 { 0o030 } else { 0o070 };
     if mode & 0o007 != 0 {
         Err(FileError::Exposed { path, mode })

@@ -30,10 +30,8 @@ struct Signals {
 impl Signals {
     fn register() -> io::Result<Self> {
         let (woken, wakes) = UnixStream::pair()?;
-        let (heard, free) = (
-            Arc::new(AtomicBool::new(false)),
-            Arc::new(AtomicBool::new(true)),
-        );
+        let heard = Arc::new(AtomicBool::new(false));
+        let free = Arc::new(AtomicBool::new(true));
 
         for signal in [SIGTERM, SIGINT, SIGQUIT] {
             flag::register_conditional_default(signal, Arc::clone(&free))?;

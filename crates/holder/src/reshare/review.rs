@@ -156,7 +156,8 @@ impl<'a, M: AsRef<Reviewed<'a>>> Agreed<'_, M> {
 
     /// Signs an old holder's waiver, so that the new holder `absent` need not confirm.
     pub fn waive(&self, absent: &Holder) -> Result<Waiver, ExamineError> {
-        let (Reviewed(examined), key) = (self.matter().as_ref(), self.signing_key());
+        let Reviewed(examined) = self.matter().as_ref();
+        let key = self.signing_key();
         check_waivable(examined.plan(), absent.name.as_str())?;
 
         let signers = &examined.chain().current().unlock;

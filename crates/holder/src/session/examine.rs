@@ -194,12 +194,14 @@ pub fn recognise_signer<'a>(
 /// # Errors
 /// The first reason to stop.
 pub fn recognise(asked: Asked<'_>) -> Result<Recognised<'_>, AnswerError> {
-    let (chain, seen) = (asked.chain, asked.seen);
+    let chain = asked.chain;
+    let seen = asked.seen;
     check_document(&asked)?;
     check_clock(&asked.session.session, asked.now)?;
     chain.check_pinned()?;
 
-    let (id, epoch) = (chain.authority_id(), chain.current().unlock.epoch());
+    let id = chain.authority_id();
+    let epoch = chain.current().unlock.epoch();
     let compared = match seen.compare(id, epoch, chain.current().hash()) {
         Compared::Older(seen) => return Err(AnswerError::RolledBack { shown: epoch, seen }),
         // An epoch can have several manifests, for example after an HSM was added. The manifest seen earlier must then
@@ -272,7 +274,8 @@ fn manifest_in(chain: &ManifestChain, hash: ManifestHash) -> Option<&Manifest> {
 }
 
 fn check_document(asked: &Asked<'_>) -> Result<(), AnswerError> {
-    let (session, manifest) = (&asked.session.session, asked.chain.current());
+    let session = &asked.session.session;
+    let manifest = asked.chain.current();
     let differs = if session.authority_id != asked.chain.authority_id() {
         Some("authority")
     } else if session.manifest_hash != manifest.hash() {
@@ -419,11 +422,10 @@ impl<'a> Recognised<'a> {
     /// its end. The tool still answers within [`CLOCK_TOLERANCE`].
     #[must_use]
     pub fn clock_skew(&self) -> Option<i64> {
-        let (session, now) = (self.session(), self.asked.now.unix_seconds());
-        let (created, expires) = (
-            session.created.unix_seconds(),
-            session.expires.unix_seconds(),
-        );
+        let session = self.session();
+        let now = self.asked.now.unix_seconds();
+        let created = session.created.unix_seconds();
+        let expires = session.expires.unix_seconds();
 
         let skew = if now < created {
             i64::try_from(created - now).map(|seconds| -seconds)
@@ -478,7 +480,8 @@ impl<'a> Answerable<'a> {
     /// Encrypts the share to the session, and signs the envelope with the key that the holder's turn has given out.
     pub fn seal(&self, key: &HolderSigningKey) -> Result<Envelope, AnswerError> {
         let session = self.recognised.session();
-        let (hash, index) = (session.hash(), self.slot.index);
+        let hash = session.hash();
+        let index = self.slot.index;
         let sealed = sealing::seal(&session.hpke_key, &hash, index, self.share.encoded())
             .map_err(|_| AnswerError::CannotSeal)?;
 

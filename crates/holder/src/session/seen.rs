@@ -288,10 +288,8 @@ mod tests {
     #[test]
     fn an_older_epoch_and_a_second_manifest_of_one_epoch_are_noticed() {
         let authority = AuthorityId::from_bytes([1; 32]);
-        let (one, two) = (
-            ManifestHash::from_bytes([1; 32]),
-            ManifestHash::from_bytes([2; 32]),
-        );
+        let one = ManifestHash::from_bytes([1; 32]);
+        let two = ManifestHash::from_bytes([2; 32]);
         let mut seen = Seen::default();
         assert_eq!(seen.compare(authority, Epoch::new(2), two), Compared::First);
         seen.remember(authority, Epoch::new(2), two);
@@ -324,13 +322,11 @@ mod tests {
             root: base::Hex([4; 32]),
         };
         seen.remember_log(AuthorityId::from_bytes([1; 32]), log, Some("note".into()));
-        let (node, report) = (
-            "node-1".parse().unwrap(),
-            SelfReport {
-                binary: base::Hex([5; 32]),
-                config: base::Hex([6; 32]),
-            },
-        );
+        let node = "node-1".parse().unwrap();
+        let report = SelfReport {
+            binary: base::Hex([5; 32]),
+            config: base::Hex([6; 32]),
+        };
         seen.remember_report(AuthorityId::from_bytes([1; 32]), &node, report);
         // Recording a later manifest keeps what was already known.
         seen.remember(

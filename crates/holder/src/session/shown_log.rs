@@ -99,7 +99,8 @@ mod tests {
         assert_eq!(compare(log(3, 1), log(2, 1)), shorter(2));
         assert_eq!(compare(log(3, 1), None), shorter(0));
         let error = compare(log(3, 1), log(3, 2)).unwrap_err().to_string();
-        let (one, two) = ("01".repeat(32), "02".repeat(32));
+        let one = "01".repeat(32);
+        let two = "02".repeat(32);
         assert_eq!(
             error,
             format!(

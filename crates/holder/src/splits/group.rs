@@ -9,7 +9,8 @@ use crate::Line;
 /// is the order that made today's group, if this D-TA has it.
 #[must_use]
 pub fn describe(order: &Order, names: &[String], before: Option<&Order>) -> Vec<Line> {
-    let (threshold, parties) = (order.threshold, order.parties());
+    let threshold = order.threshold;
+    let parties = order.parties();
     let old = OldGroup::of(order, before);
     let mut lines = old.describe(order, names);
 
@@ -78,7 +79,8 @@ impl OldGroup {
     fn of(order: &Order, before: Option<&Order>) -> Self {
         // Ordinary keys are dealt by all their D-TAs, and threshold shares by t parties. So the order itself shows the
         // old t.
-        let (dealers, has_parts) = (order.dealers.len(), order.dealers[0].number.is_some());
+        let dealers = order.dealers.len();
+        let has_parts = order.dealers[0].number.is_some();
         match before.filter(|before| !has_parts || usize::from(before.threshold) == dealers) {
             Some(before) => Self {
                 threshold: before.threshold.into(),

@@ -42,7 +42,9 @@ impl Comb {
 
     fn with_teeth(point: &blst_p1, teeth: usize) -> Self {
         let spacing = 128_usize.div_ceil(teeth);
-        let (mut tooth, mut negative, mut turns) = (*point, blst_p1::default(), Vec::new());
+        let mut tooth = *point;
+        let mut negative = blst_p1::default();
+        let mut turns = Vec::new();
         for _ in 1..teeth {
             negative = ffi::g1_add(&negative, &ffi::g1_neg(&tooth));
             // Adding twice a tooth's value flips that tooth's sign from negative to positive.

@@ -230,13 +230,15 @@ pub(super) fn g1_pippenger(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
     let points = Vec::from_iter(affine.iter().map(std::ptr::from_ref));
     let scalars = Vec::from_iter(terms.iter().map(|(_, scalar)| scalar.b.as_ptr()));
 
-    let (mut out, count) = (blst_p1::default(), terms.len());
+    let mut out = blst_p1::default();
+    let count = terms.len();
     // SAFETY: reads `count` pointers of each kind, none of them null, their points, and at most 32 bytes of each
     // scalar. It writes one point, and as many bytes of scratch space as it has asked for.
     unsafe {
         let mut scratch =
             vec![0; blst_p1s_mult_pippenger_scratch_sizeof(count).div_ceil(size_of::<limb_t>())];
-        let (points, scalars) = (points.as_ptr(), scalars.as_ptr());
+        let points = points.as_ptr();
+        let scalars = scalars.as_ptr();
         blst_p1s_mult_pippenger(&mut out, points, count, scalars, bits, scratch.as_mut_ptr());
     }
     out
@@ -414,7 +416,8 @@ pub(super) fn lines_of(q: &blst_p2) -> Box<Lines> {
 /// branch depends on the points or the lines.
 pub(super) fn product_is_one(pairs: [(&blst_p1, &Lines); 2]) -> bool {
     let pairs = pairs.map(|(point, lines)| (line_factors(point), lines));
-    let (mut product, mut next) = (blst_fp12::default(), 0);
+    let mut product = blst_fp12::default();
+    let mut next = 0;
 
     // The parameter's sign would invert the product, and 1 stays 1.
     for bit in (0..63).rev() {
@@ -435,7 +438,8 @@ pub(super) fn product_is_one(pairs: [(&blst_p1, &Lines); 2]) -> bool {
 
 /// `-2x` and `2y`, by which blst's lines are evaluated at a point.
 fn line_factors(point: &blst_p1) -> [blst_fp; 2] {
-    let (point, [mut doubled, mut x, mut y]) = (g1_to_affine(point), [blst_fp::default(); 3]);
+    let point = g1_to_affine(point);
+    let [mut doubled, mut x, mut y] = [blst_fp::default(); 3];
     // SAFETY: each call reads one or two elements, and writes another.
     unsafe {
         blst_fp_add(&mut doubled, &point.x, &point.x);
@@ -446,7 +450,8 @@ fn line_factors(point: &blst_p1) -> [blst_fp; 2] {
 }
 
 fn multiply_by_line(product: &mut blst_fp12, line: &blst_fp6, factors: &[blst_fp; 2]) {
-    let (mut value, before) = (*line, *product);
+    let mut value = *line;
+    let before = *product;
     for (coefficient, factor) in (1..).zip(factors) {
         let parts = &mut value.fp2[coefficient].fp;
         *parts = parts.map(|part| fp_mul(&part, factor));

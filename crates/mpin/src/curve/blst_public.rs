@@ -23,7 +23,8 @@ pub(super) fn sum_of_multiples(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
 
     let mut parts = Vec::new();
     for (point, scalar) in terms {
-        let (multiples, [low, high]) = (odd_multiples(point), *halves(scalar));
+        let multiples = odd_multiples(point);
+        let [low, high] = *halves(scalar);
         parts.push((multiples, signed_digits(low)));
         parts.push((multiples.map(times_square), signed_digits(high)));
     }
@@ -45,7 +46,8 @@ pub(super) fn sum_of_multiples(terms: &[(&blst_p1, &blst_scalar)]) -> blst_p1 {
 
 /// 1, 3, ..., 15 times the point.
 fn odd_multiples(point: &blst_p1) -> [blst_p1; 1 << (WINDOW - 2)] {
-    let (mut twice, mut multiples) = (*point, [*point; _]);
+    let mut twice = *point;
+    let mut multiples = [*point; _];
     ffi::g1_double(&mut twice);
     for at in 1..1 << (WINDOW - 2) {
         multiples[at] = ffi::g1_add(&multiples[at - 1], &twice);

@@ -190,7 +190,8 @@ impl<C: Curve> MasterSecret<C> {
         comb: Option<&C::Comb>,
         fresh: &[u8; 32],
     ) -> ShareProof<C> {
-        let (version, secret) = (batch.version, &**self.scalar);
+        let version = batch.version;
+        let secret = &**self.scalar;
         let nonce = hedged_nonce::<C>(secret, version.context_string(), fresh, &batch.seed);
 
         let [base, image, t3] = match (comb, version) {
@@ -228,7 +229,8 @@ impl<C: Curve> ShareProof<C> {
         context: &[u8],
     ) -> Result<(), ProofError> {
         let batch = Batch::new(self.version, commitment, statements, context)?;
-        let (base, image) = (batch.sum(&batch.bases), batch.sum(&batch.shares));
+        let base = batch.sum(&batch.bases);
+        let image = batch.sum(&batch.shares);
         let t2 = self
             .response
             .first_move(&C::g1_generator(), &commitment.point);
@@ -388,14 +390,17 @@ mod tests {
         type C = DefaultCurve;
         let master = MasterSecret::<C>::random().unwrap();
         let point = IdentityPoint::hash(Suite::Ro, &Identity::of_mpin_id(b"alice"));
-        let (share, commitment) = (master.client_share(&point), master.commitment());
+        let share = master.client_share(&point);
+        let commitment = master.commitment();
         let statements = [Statement::client_share(&point, &share)];
         for version in ProofVersion::ALL {
             let batch = Batch::new(version, &commitment, &statements, b"").unwrap();
-            let (base, image) = (batch.sum(&batch.bases), batch.sum(&batch.shares));
+            let base = batch.sum(&batch.bases);
+            let image = batch.sum(&batch.shares);
             let holds_with = |nonce: u8| {
                 let nonce = short_scalar::<C>(&[nonce]);
-                let (t2, t3) = (C::g1_generator_mul(&nonce), C::g1_mul(&base, &nonce));
+                let t2 = C::g1_generator_mul(&nonce);
+                let t3 = C::g1_mul(&base, &nonce);
                 let challenge = batch.challenge([base, image, t2, t3]);
                 let response = Response::<C>::answer(&master.scalar, &nonce, challenge);
                 let proof = ShareProof { version, response };

@@ -37,7 +37,8 @@ fn master() -> impl Strategy<Value = [u8; 32]> {
 
 /// Every result of scalar arithmetic as bytes.
 fn scalars<C: Curve>(a: &[u8; 64], b: &[u8; 64]) -> Vec<[u8; 32]> {
-    let (a, b) = (C::scalar_reduce(a), C::scalar_reduce(b));
+    let a = C::scalar_reduce(a);
+    let b = C::scalar_reduce(b);
     let zero = C::scalar_from_be_bytes(&[0; 32]).unwrap();
     [
         C::scalar_add(&a, &b),
@@ -56,7 +57,8 @@ fn scalars<C: Curve>(a: &[u8; 64], b: &[u8; 64]) -> Vec<[u8; 32]> {
 /// Every result of group arithmetic as bytes.
 fn groups<C: Curve>(message: &[u8], dst: &[u8], scalar: &[u8; 64]) -> Vec<Vec<u8>> {
     let s = C::scalar_reduce(scalar);
-    let (ro, nu) = (C::hash_to_g1(message, dst), C::encode_to_g1(message, dst));
+    let ro = C::hash_to_g1(message, dst);
+    let nu = C::encode_to_g1(message, dst);
     let sum = C::g1_add(&ro, &nu);
     let doubled = C::g1_add(&ro, &ro);
     let product = C::g1_mul(&ro, &s);
@@ -65,10 +67,8 @@ fn groups<C: Curve>(message: &[u8], dst: &[u8], scalar: &[u8; 64]) -> Vec<Vec<u8
     assert!(C::g1_is_identity(&C::g1_add(&ro, &C::g1_neg(&ro))));
     assert!(C::pairings_cancel((&C::g1_neg(&product), &q), (&ro, &sq)));
     assert!(!C::pairings_cancel((&product, &q), (&ro, &sq)));
-    let (prepared, infinity) = (
-        [q, sq].map(|point| C::prepare(&point)),
-        C::g1_add(&ro, &C::g1_neg(&ro)),
-    );
+    let prepared = [q, sq].map(|point| C::prepare(&point));
+    let infinity = C::g1_add(&ro, &C::g1_neg(&ro));
     for first in [C::g1_neg(&product), product, infinity] {
         for second in [ro, infinity] {
             assert_eq!(
@@ -156,7 +156,8 @@ fn login_across<D: Curve, S: Curve>(
     pin: u32,
     scalars: (&[u8; 32], &[u8; 32]),
 ) -> ([u8; 48], [u8; 48], Login) {
-    let (identity, day) = (Identity::of_mpin_id(&secrets[0]), Day::new(pin));
+    let identity = Identity::of_mpin_id(&secrets[0]);
+    let day = Day::new(pin);
     let issuers = secrets
         .each_ref()
         .map(|s| MasterSecret::<D>::from_be_bytes(s).unwrap());
@@ -308,13 +309,14 @@ proptest! {
 
 /// Sums with every kind of term that has a special case: equal and opposite points, infinity, 0, 1 and -1.
 fn public_sums<C: Curve>(a: &[u8; 64], b: &[u8; 64]) -> Vec<[u8; 48]> {
-    let (p, q) = (C::hash_to_g1(a, b"test"), C::hash_to_g1(b, b"test"));
-    let (a, b) = (C::scalar_reduce(a), C::scalar_reduce(b));
-    let (zero, one) = (
-        C::scalar_sub(&a, &a),
-        C::scalar_mul(&a, &C::scalar_invert(&a)),
-    );
-    let (last, opposite) = (C::scalar_sub(&zero, &one), C::g1_neg(&p));
+    let p = C::hash_to_g1(a, b"test");
+    let q = C::hash_to_g1(b, b"test");
+    let a = C::scalar_reduce(a);
+    let b = C::scalar_reduce(b);
+    let zero = C::scalar_sub(&a, &a);
+    let one = C::scalar_mul(&a, &C::scalar_invert(&a));
+    let last = C::scalar_sub(&zero, &one);
+    let opposite = C::g1_neg(&p);
     let infinity = C::g1_add(&p, &opposite);
     [
         C::g1_public_sum(&[(&p, &a)]),
@@ -365,7 +367,9 @@ proptest! {
 #[test]
 fn a_sum_as_long_as_a_chunk_agrees() {
     for length in [16, 32] {
-        let (a, b, count) = ([1; 64], [2; 64], MAX_PROOF_STATEMENTS);
+        let a = [1; 64];
+        let b = [2; 64];
+        let count = MAX_PROOF_STATEMENTS;
         assert_eq!(
             long_sum::<Blst>(&a, &b, count, length),
             long_sum::<Zkcrypto>(&a, &b, count, length)
@@ -402,7 +406,8 @@ fn combs_agree_at_the_edges_of_both_halves() {
 
 /// A sum with scalars of `length` bytes. Its points repeat, and include opposite ones and infinity.
 fn long_sum<C: Curve>(a: &[u8; 64], b: &[u8; 64], count: usize, length: usize) -> [u8; 48] {
-    let (p, q) = (C::hash_to_g1(a, b"test"), C::hash_to_g1(b, b"test"));
+    let p = C::hash_to_g1(a, b"test");
+    let q = C::hash_to_g1(b, b"test");
     let points = [
         p,
         q,
@@ -421,10 +426,8 @@ fn long_sum<C: Curve>(a: &[u8; 64], b: &[u8; 64], count: usize, length: usize) -
 
 /// Multiples by both combs and of infinity, normalised together. The second backend has neither combs nor normal forms.
 fn combed<C: Curve>(message: &[u8], scalar: &[u8; 32]) -> [[u8; 96]; 4] {
-    let (point, scalar) = (
-        C::hash_to_g1(message, b"test"),
-        C::scalar_from_be_bytes(scalar).unwrap(),
-    );
+    let point = C::hash_to_g1(message, b"test");
+    let scalar = C::scalar_from_be_bytes(scalar).unwrap();
     let infinity = C::g1_add(&point, &C::g1_neg(&point));
     let [of_point, of_infinity] =
         [point, infinity].map(|base| C::g1_comb_mul(&C::g1_comb(&base), &scalar));

@@ -31,7 +31,8 @@ fn plus<C: Curve>(point: &LoginPoint<C>, other: &C::G1) -> LoginPoint<C> {
 fn a_borrowed_try_tests_a_pin_unless_the_proof_is_checked<C: Curve>() {
     for suite in Suite::ALL {
         let alice = World::<C>::new(suite);
-        let (bob, verifier) = (bob(&alice), alice.verifier(PermitPolicy::NotRequired));
+        let bob = bob(&alice);
+        let verifier = alice.verifier(PermitPolicy::NotRequired);
         let a = IdentityPoint::<C>::hash(suite, &alice.identity);
         for (guess, verdict) in [(PIN, Login::Accepted), (PIN + 1, Login::BadPin)] {
             let key = alice
@@ -58,11 +59,10 @@ fn a_borrowed_try_tests_a_pin_unless_the_proof_is_checked<C: Curve>() {
 
 fn a_proof_fits_one_identity_day_u_and_login<C: Curve>() {
     let world = World::<C>::new(Suite::Ro);
-    let (verifier, device) = (
-        world.verifier(PermitPolicy::NotRequired),
-        world.permitted(PIN + 1),
-    );
-    let (pass, other) = (device.begin().unwrap(), device.begin().unwrap());
+    let verifier = world.verifier(PermitPolicy::NotRequired);
+    let device = world.permitted(PIN + 1);
+    let pass = device.begin().unwrap();
+    let other = device.begin().unwrap();
     let proof = KnowledgeProof::from_bytes(&pass.proof(b"login").to_bytes()).unwrap();
     let fits = |claimed: &Device<C>, u: &LoginPoint<C>, login: &[u8]| {
         let pending =
@@ -78,7 +78,8 @@ fn a_proof_fits_one_identity_day_u_and_login<C: Curve>() {
 
 fn a_one_pass_login_needs_its_own_proof<C: Curve>() {
     let alice = World::<C>::new(Suite::Ro);
-    let (bob, verifier) = (bob(&alice), alice.verifier(PermitPolicy::NotRequired));
+    let bob = bob(&alice);
+    let verifier = alice.verifier(PermitPolicy::NotRequired);
     let a = IdentityPoint::<C>::hash(Suite::Ro, &alice.identity).to_compressed();
     let cache = || {
         ReplayCache::new(OnePassLimits {
@@ -109,9 +110,8 @@ fn a_one_pass_login_needs_its_own_proof<C: Curve>() {
 }
 
 fn the_proof_is_pinned<C: Curve>() {
-    let (world, x) = (World::<C>::new(Suite::Ro), || {
-        Ephemeral::from_be_bytes(&[1; 32]).unwrap()
-    });
+    let world = World::<C>::new(Suite::Ro);
+    let x = || Ephemeral::from_be_bytes(&[1; 32]).unwrap();
     let device = world.permitted(PIN);
     let proofs = [
         device.begin_with(x()).proof(b"login"),

@@ -35,7 +35,8 @@ fn refused_g2<C: Curve>(encoding: Encoding, bytes: &[u8]) -> DecodeError {
 }
 
 fn every_encoding_reads_back<C: Curve>() {
-    let (client, server) = (share::<C>(), secret::<C>(1).server_share());
+    let client = share::<C>();
+    let server = secret::<C>(1).server_share();
     for encoding in Encoding::ALL {
         assert_eq!(encoding.to_string().parse::<Encoding>().unwrap(), encoding);
         let bytes = client.encode(encoding);
@@ -68,10 +69,8 @@ fn the_byte_orders_are_those_of_the_documents<C: Curve>() {
 
     let server = secret::<C>(1).server_share();
     let plain = server.encode(Encoding::Uncompressed);
-    let (milagro, miracl) = (
-        server.encode(Encoding::Milagro),
-        server.encode(Encoding::Miracl),
-    );
+    let milagro = server.encode(Encoding::Milagro);
+    let miracl = server.encode(Encoding::Miracl);
     assert_eq!(milagro[..48], plain[48..96]);
     assert_eq!(milagro[48..96], plain[..48]);
     assert_eq!(milagro[96..144], plain[144..]);

@@ -32,15 +32,14 @@ fn from<C: Curve, T: Combine>(
 }
 
 fn any_t_parties_give_the_whole_and_fewer_do_not<C: Curve>() {
-    let (whole, identity) = (
-        MasterSecret::<C>::random().unwrap(),
-        Identity::from_bytes([7; 32]),
-    );
+    let whole = MasterSecret::<C>::random().unwrap();
+    let identity = Identity::from_bytes([7; 32]);
     let point = IdentityPoint::hash(Suite::Ro, &identity);
     let dated = PermitPoint::hash(Suite::Ro, Day::new(20_000), &identity);
     for (threshold, parties) in [(2, 2), (2, 3), (3, 5), (7, 8)] {
         let dealt = whole.deal(&Weight::one(), threshold, parties).unwrap();
-        let (parts, polynomial) = (&dealt.values, Polynomial::new(&dealt.commitments));
+        let parts = &dealt.values;
+        let polynomial = Polynomial::new(&dealt.commitments);
         let members: Vec<_> = (1..)
             .zip(parts.iter().map(MasterSecret::commitment))
             .collect();
@@ -82,7 +81,8 @@ fn t_parties_deal_the_same_whole_to_a_new_group_whose_parts_do_not_fit_the_old()
     let whole: MasterSecret = MasterSecret::random().unwrap();
     let old = whole.deal(&Weight::one(), 2, 3).unwrap().values;
     let deal = |number: u8| old[usize::from(number) - 1].deal(&Weight::of(number, [1, 3]), 3, 4);
-    let (one, three) = (deal(1).unwrap(), deal(3).unwrap());
+    let one = deal(1).unwrap();
+    let three = deal(3).unwrap();
     let pairs = one.values.into_iter().zip(three.values);
     let new: Vec<_> = pairs
         .map(|(one, three)| MasterSecret::part_from([one, three]).unwrap())
@@ -125,7 +125,8 @@ fn what_is_no_group_is_refused_with_the_reason() {
 #[test]
 fn a_repeated_number_and_infinity_are_refused() {
     let at = |number, value| (number, secret::<Blst>(value).commitment());
-    let (first, second) = (1, 2);
+    let first = 1;
+    let second = 2;
     assert_eq!(
         Commitment::<Blst>::interpolate(&[]),
         Err(CombineError::Empty)

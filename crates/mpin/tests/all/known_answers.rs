@@ -44,7 +44,8 @@ fn rfc_9380_j_9_1_and_j_9_2_give_the_published_points<C: Curve>() {
     for appendix in appendices {
         assert_eq!(appendix.vectors.len(), 5);
         for vector in appendix.vectors {
-            let (message, dst) = (vector.msg.as_bytes(), appendix.dst.as_bytes());
+            let message = vector.msg.as_bytes();
+            let dst = appendix.dst.as_bytes();
             let point = match appendix.suite.as_str() {
                 "BLS12381G1_XMD:SHA-256_SSWU_RO_" => C::hash_to_g1(message, dst),
                 "BLS12381G1_XMD:SHA-256_SSWU_NU_" => C::encode_to_g1(message, dst),

@@ -241,10 +241,12 @@ fn challenges_and_first_messages_are_fresh<C: Curve>() {
     let world = World::<C>::new(SUITE);
     let verifier = world.verifier(PermitPolicy::NotRequired);
     let device = world.device(PIN);
-    let (first, second) = (device.begin().unwrap(), device.begin().unwrap());
+    let first = device.begin().unwrap();
+    let second = device.begin().unwrap();
     assert_ne!(first.u(), second.u());
     let open = || verifier.open(device.claim(), today(), *first.u()).unwrap();
-    let (one, other) = (open(), open());
+    let one = open();
+    let other = open();
     assert_ne!(
         one.challenge().to_be_bytes(),
         other.challenge().to_be_bytes()

@@ -55,7 +55,8 @@ impl MiraclDevice {
     /// `(U, V)` of a two-pass login.
     fn log_in(&self, pin: u32, x: &[u8; 32], y: &[u8; 32]) -> (Vec<u8>, Vec<u8>) {
         let mut x = scalar48(x);
-        let (mut secret, mut u) = (vec![0; 97], vec![0; 97]);
+        let mut secret = vec![0; 97];
+        let mut u = vec![0; 97];
         let no_generator: Option<&mut RAND_impl> = None;
         let done = miracl::client_1(
             &self.hashed_id,
@@ -249,7 +250,8 @@ fn points_plus_a_small_order_point_are_accepted_by_miracl_and_refused_by_us() {
         let point = bls12_381::G1Affine::from_compressed_unchecked(&compressed).unwrap();
         [&[4][..], &point.to_uncompressed()].concat()
     };
-    let (moved_u, moved_v) = (moved(&u), moved(&v));
+    let moved_u = moved(&u);
+    let moved_v = moved(&v);
     let id = world.hashed_id();
     assert_eq!(
         miracl_server(&id, &Y, &world.server(), &moved_u, &v),

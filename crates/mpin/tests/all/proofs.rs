@@ -161,7 +161,8 @@ fn one_proof_covers_a_chunk_of_shares_and_permits<C: Curve>() {
 }
 
 fn a_share_under_another_key_is_refused<C: Curve>() {
-    let (master, stale) = (secret::<C>(1), secret::<C>(2));
+    let master = secret::<C>(1);
+    let stale = secret::<C>(2);
     let mut shares = shares(&master, 3);
     shares[1].1 = stale.client_share(&shares[1].0);
     for all in [statements(&shares), statements(&shares[1..2])] {
@@ -176,7 +177,8 @@ fn a_share_under_another_key_is_refused<C: Curve>() {
 
 /// The first place has the weight 1 in version 2, and nine permits are summed in another way than three.
 fn a_wrong_permit_is_refused_at_every_place<C: Curve>() {
-    let (master, stale) = (secret::<C>(1), secret::<C>(2));
+    let master = secret::<C>(1);
+    let stale = secret::<C>(2);
     for (count, wrong) in [(1, 0), (3, 0), (3, 1), (3, 2), (9, 0), (9, 8)] {
         let points =
             (0..count).map(|number| PermitPoint::hash(Suite::Ro, Day::new(1), &identity(number)));
@@ -272,7 +274,8 @@ fn nonce<C: Curve>(master: &MasterSecret<C>, proof: &[u8]) -> [u8; 32] {
 }
 
 fn a_stuck_generator_does_not_repeat_a_nonce<C: Curve>() {
-    let (master, other) = (secret::<C>(1), secret::<C>(2));
+    let master = secret::<C>(1);
+    let other = secret::<C>(2);
     let stuck = [0; 32];
     let shares = shares(&master, 2);
     let both = statements(&shares);

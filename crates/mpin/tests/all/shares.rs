@@ -56,7 +56,8 @@ fn a_random_master_secret_reads_back_and_differs_from_the_next<C: Curve>() {
 }
 
 fn a_server_share_belongs_to_its_own_commitment_only<C: Curve>() {
-    let (mine, other) = (secret::<C>(1), secret::<C>(2));
+    let mine = secret::<C>(1);
+    let other = secret::<C>(2);
     mine.server_share().verify(&mine.commitment()).unwrap();
     let error = other.server_share().verify(&mine.commitment()).unwrap_err();
     assert_eq!(
@@ -76,7 +77,9 @@ fn combined_server_shares_belong_to_the_combined_commitment<C: Curve>() {
 }
 
 fn equal_shares_are_refused_and_named<C: Curve>() {
-    let (a, b, a_again) = (secret::<C>(1), secret::<C>(2), secret::<C>(1));
+    let a = secret::<C>(1);
+    let b = secret::<C>(2);
+    let a_again = secret::<C>(1);
     let point = point("alice");
     let shares = [&a, &b, &a_again].map(|secret| secret.client_share(&point));
     let error = ClientShare::combine(&shares).unwrap_err();

@@ -37,7 +37,8 @@ fn random_secret() -> [u8; 32] {
 fn leak<I, O>(name: &str, prepare: impl Fn(&[u8; 32]) -> I, work: impl Fn(&I) -> O) -> f64 {
     let fixed = fixed_secrets();
     let inputs = Vec::from_iter((0..SAMPLES).map(|_| {
-        let (kind, random) = (usize::from(random_secret()[31]) % 3, random_secret());
+        let kind = usize::from(random_secret()[31]) % 3;
+        let random = random_secret();
         (kind, prepare(fixed.get(kind).unwrap_or(&random)))
     }));
     let mut times = Vec::from_iter(inputs.iter().map(|(kind, input)| {

@@ -88,7 +88,8 @@ fn both_servers_accept_the_right_pin_and_no_other() {
 
 #[test]
 fn any_two_parties_of_three_decide_a_login() {
-    let (master, identity) = (secret::<Blst>(7), Identity::of_mpin_id(b"alice"));
+    let master = secret::<Blst>(7);
+    let identity = Identity::of_mpin_id(b"alice");
     let parts = master.deal(&Weight::one(), 2, 3).unwrap().values;
     let token = token(Suite::Ro, &identity, &[master], PIN);
     let server = |own: u8, other| {
@@ -131,7 +132,8 @@ fn each_server_holds_a_login_to_its_own_policy_and_day() {
 #[test]
 fn a_server_says_nothing_about_a_pin_until_it_has_stored_the_try() {
     let alice = World::new(Suite::Ro);
-    let (servers, asked) = (servers(&alice), Cell::new(0));
+    let servers = servers(&alice);
+    let asked = Cell::new(0);
     for login in answered(servers.each_ref(), &alice.device(PIN)) {
         let locked = || {
             asked.set(asked.get() + 1);
@@ -186,7 +188,8 @@ fn a_dishonest_server_gains_nothing_by_echoing_or_replaying() {
         // What it sent when Alice logged in, and her own answer with it.
         let device = alice.device(PIN);
         let pass = device.begin().unwrap();
-        let (u, proof) = (*pass.u(), pass.proof(b"id"));
+        let u = *pass.u();
+        let proof = pass.proof(b"id");
         let [(honests, nonce), (owns, own_nonce)] =
             [honest, &own].map(|server| server.open(device.claim(), today(), u).unwrap());
         let logins = [honests.join(&own_nonce), owns.join(&nonce)];
@@ -209,9 +212,11 @@ fn a_dishonest_server_with_a_stolen_token_learns_one_verdict_for_each_try() {
     against_each_honest_server(|alice, honest, place| {
         // He wants to see whether a second guess would have fitted the honest server's MAC.
         let own = own_server(alice, place);
-        let (wrong, right) = (alice.device(PIN + 1), alice.device(PIN));
+        let wrong = alice.device(PIN + 1);
+        let right = alice.device(PIN);
         let x = || mpin::device::Ephemeral::from_be_bytes(&[7; 32]).unwrap();
-        let (guess, second_guess) = (wrong.begin_with(x()), right.begin_with(x()));
+        let guess = wrong.begin_with(x());
+        let second_guess = right.begin_with(x());
         let proof = guess.proof(b"id");
         let [login, owns] = challenged([honest, &own], &wrong, *guess.u());
         let [v, better] = [guess, second_guess].map(|one| one.respond(login.challenge()).unwrap());
@@ -224,9 +229,11 @@ fn a_dishonest_server_with_a_stolen_token_learns_one_verdict_for_each_try() {
 #[test]
 fn a_dishonest_server_cannot_guess_under_another_name() {
     against_each_honest_server(|alice, honest, place| {
-        let (own, identity) = (own_server(alice, place), Identity::of_mpin_id(b"bob"));
+        let own = own_server(alice, place);
+        let identity = Identity::of_mpin_id(b"bob");
         let bob = token(alice.suite, &identity, &alice.issuers, 7);
-        let (bob, thief) = (device(alice.suite, &identity, &bob, 7), alice.device(PIN));
+        let bob = device(alice.suite, &identity, &bob, 7);
+        let thief = alice.device(PIN);
         // `U` and the proof are made for Alice's base, and the honest server would count for Bob.
         let pass = thief.begin().unwrap();
         let [login, _] = challenged([honest, &own], &bob, *pass.u());

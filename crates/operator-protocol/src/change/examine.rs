@@ -35,7 +35,8 @@ pub fn examine<P: ChangePlan>(
     candidate: Candidate<'_, P>,
 ) -> Result<Examined<'_, P>, ExamineError> {
     let Candidate { proposal, plan, .. } = candidate;
-    let (session, current) = (&candidate.session.session, candidate.chain.current());
+    let session = &candidate.session.session;
+    let current = candidate.chain.current();
 
     let mut nodes = current.node_keys.iter();
     if !nodes.any(|key| key.node == session.node && proposal.is_signed_by(key)) {

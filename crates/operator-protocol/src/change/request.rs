@@ -127,7 +127,8 @@ impl ChangeRequest {
             shares: fields.shares,
         };
 
-        let (found, holders) = (request.shares.len(), request.slots().count());
+        let found = request.shares.len();
+        let holders = request.slots().count();
         if found == holders {
             Ok(request)
         } else {

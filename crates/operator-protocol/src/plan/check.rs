@@ -236,7 +236,8 @@ pub(super) fn read_token(reader: &mut Reader<'_>, section: &Section<'_>) -> Opti
         Some(plain)
     };
 
-    let (label, serial) = (field("token_label"), field("token_serial"));
+    let label = field("token_label");
+    let serial = field("token_serial");
     let seal = match reader.optional_string(section, "seal") {
         Some(way) => parsed(reader, section.field("seal"), way)?,
         None => SealWay::AesGcm,

@@ -360,7 +360,8 @@ impl Plan {
     }
 
     fn notice_of_plugin(&self, holder: &PlannedHolder) -> Option<String> {
-        let (name, plugin) = (&holder.name, holder.recipient.plugin()?);
+        let name = &holder.name;
+        let plugin = holder.recipient.plugin()?;
         let mut notice = format!(
             "The key of {name} needs age-plugin-{plugin} on the machine where {name} takes the share."
         );

@@ -82,7 +82,8 @@ pub(super) fn read(reader: &mut Reader<'_>, root: &Section<'_>, moment: Moment) 
 
 /// A warning about a set that is valid but risky.
 pub(super) fn notice(kind: SetKind, set: &SetPlan) -> Option<String> {
-    let (m, n) = (set.threshold.m(), set.threshold.n());
+    let m = set.threshold.m();
+    let n = set.threshold.n();
     let (secret, power, prefix) = match kind {
         SetKind::Unlock => ("unlock secret", "can open this authority", String::new()),
         SetKind::Admin => (
@@ -205,7 +206,8 @@ fn check_people(
 /// A person who can unlock and is also the security officer can take the HSM's keys and use them.
 fn refuse_both(reader: &mut Reader<'_>, root: &Section<'_>, unlock: &SetPlan, admin: &SetPlan) {
     if let Some(overlap) = who_open_both(unlock, admin) {
-        let (m_unlock, m_admin) = (unlock.threshold.m(), admin.threshold.m());
+        let m_unlock = unlock.threshold.m();
+        let m_admin = admin.threshold.m();
         let line = reader.present(root, "admin").unwrap_or(1);
         let message = format!(
             "has {} of the unlock set: with unlock M = {m_unlock} and admin M = {m_admin} they could \
@@ -260,7 +262,8 @@ fn place(
 fn read_set(reader: &mut Reader<'_>, section: &Section<'_>) -> Option<SetPlan> {
     reader.only(section, &["m", "n", "one_alone", "copies", "holders"]);
 
-    let (m, n) = (reader.integer(section, "m"), reader.integer(section, "n"));
+    let m = reader.integer(section, "m");
+    let n = reader.integer(section, "n");
     let one_alone = reader.optional_string(section, "one_alone");
     let holders = reader.tables(section, "holders").map(|tables| {
         let count = tables.len();

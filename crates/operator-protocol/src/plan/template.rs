@@ -233,7 +233,8 @@ fn write_set(
         }
     };
 
-    let (m, n) = (threshold.m(), threshold.n());
+    let m = threshold.m();
+    let n = threshold.n();
     writeln!(text, "\n# {purpose}\n[{kind}]\nm = {m}\nn = {n}").expect(INTO_A_STRING);
     if threshold.m() == 1 && threshold.n() > 1 {
         writeln!(

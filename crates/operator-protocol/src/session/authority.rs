@@ -331,7 +331,8 @@ impl QuorumSession {
 
 impl fmt::Debug for QuorumSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (id, have) = (self.document.session.session, self.accepted().count());
+        let id = self.document.session.session;
+        let have = self.accepted().count();
         write!(
             f,
             "QuorumSession({id}, {have} of {}, ..)",

@@ -75,8 +75,10 @@ mod tests {
     #[test]
     fn a_share_opens_in_its_own_session_and_slot_only() {
         let (key, public) = SessionKey::generate().unwrap();
-        let (here, elsewhere) = (SessionHash::of(b"here"), SessionHash::of(b"elsewhere"));
-        let (first, second) = (ShareIndex::new(1).unwrap(), ShareIndex::new(2).unwrap());
+        let here = SessionHash::of(b"here");
+        let elsewhere = SessionHash::of(b"elsewhere");
+        let first = ShareIndex::new(1).unwrap();
+        let second = ShareIndex::new(2).unwrap();
         let sealed = seal(&public, &here, first, b"share").unwrap();
         let open = |session, index| key.open(session, index, &sealed.enc, &sealed.ciphertext);
         assert_eq!(open(&here, first).unwrap().as_slice(), b"share");

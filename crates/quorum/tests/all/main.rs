@@ -49,7 +49,8 @@ fn the_share_encoding_is_what_it_always_was() {
 
 #[test]
 fn any_two_shares_give_the_key_they_always_gave() {
-    let (chain, shares) = (chain(), shares());
+    let chain = chain();
+    let shares = shares();
     for left_out in 0..3 {
         let mut collector = Collector::new(&chain);
         for (at, encoded) in shares.iter().enumerate().filter(|(at, _)| *at != left_out) {

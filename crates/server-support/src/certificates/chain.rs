@@ -56,7 +56,8 @@ impl Link {
     fn of(der: &CertificateDer<'static>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
 
-        let (mut own_id, mut issuers_id) = (None, None);
+        let mut own_id = None;
+        let mut issuers_id = None;
         for extension in parsed.extensions() {
             match extension.parsed_extension() {
                 ParsedExtension::SubjectKeyIdentifier(id) => own_id = Some(id.0),
@@ -131,7 +132,8 @@ impl Chain {
     }
 
     fn from_leaf(leaf: Link, mut others: Vec<Link>) -> Self {
-        let (mut links, mut next) = (vec![leaf], 0);
+        let mut links = vec![leaf];
+        let mut next = 0;
         while let Some(link) = links.get(next) {
             let issuers = Vec::from_iter(others.extract_if(.., |one| link.is_issued_by(one)));
             links.extend(issuers);

@@ -256,7 +256,8 @@ fn refuse_stray_base64(text: &str) -> Result<(), Unreadable> {
             )));
         }
 
-        let (begin, end) = (line.rfind("-BEGIN"), line.rfind("-END"));
+        let begin = line.rfind("-BEGIN");
+        let end = line.rfind("-END");
         if begin != end {
             is_inside = begin > end;
         }
@@ -269,7 +270,8 @@ fn read<T>(
     pem: Pem<'_>,
     take: impl FnOnce(Contents) -> Result<T, Unreadable>,
 ) -> Result<T, TlsError> {
-    let (key, path) = (pem.key, pem.path.to_owned());
+    let key = pem.key;
+    let path = pem.path.to_owned();
     match text::read_bytes(pem.path, LONGEST_FILE) {
         Ok(bytes) => Contents::parse(&bytes)
             .and_then(take)

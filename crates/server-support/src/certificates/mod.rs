@@ -64,7 +64,8 @@ impl<T: Clone + Send + 'static> Renewed<T> {
         let watched = Arc::downgrade(&this);
         // Use a separate thread, because the files may be on a disk that hangs.
         std::thread::spawn(move || {
-            let (mut said, mut refusal) = (Vec::new(), None);
+            let mut said = Vec::new();
+            let mut refusal = None;
             while let Some(this) = watched.upgrade() {
                 this.renew(&mut stamps, &mut refusal);
                 this.remind(&mut said);
@@ -85,7 +86,8 @@ impl<T: Clone + Send + 'static> Renewed<T> {
 
     /// For a reload, which an operator has asked for: refuses only a chain with a fault that `served` does not have.
     pub fn may_replace(&self, served: &Self) -> Result<(), TlsError> {
-        let (new, old) = (&self.certificates()[0], &served.certificates()[0]);
+        let new = &self.certificates()[0];
+        let old = &served.certificates()[0];
         // The reload may bring another host name, and the same chain.
         let is_new = new.chain.certificates() != old.chain.certificates();
         match self.worse(new, old) {

@@ -94,7 +94,9 @@ fn utf16(text: &str) -> Vec<u8> {
 #[test]
 fn a_chain_as_people_save_it_is_the_clean_chain() {
     let [_, issuing, leaf] = usual();
-    let (one, two, key) = (&leaf.pem, &issuing.pem, &leaf.key_pem);
+    let one = &leaf.pem;
+    let two = &issuing.pem;
+    let key = &leaf.key_pem;
     let clean = served(&[&leaf, &issuing]).chain.certificates();
     assert_eq!(clean.len(), 2);
     let texts = [
@@ -137,7 +139,8 @@ fn a_chain_as_people_save_it_is_the_clean_chain() {
 #[test]
 fn a_part_that_cannot_be_read_is_never_passed_over() {
     let [_, issuing, leaf] = usual();
-    let (one, two) = (&leaf.pem, &issuing.pem);
+    let one = &leaf.pem;
+    let two = &issuing.pem;
     let without = |at: usize| {
         let lines = two
             .split_inclusive('\n')
@@ -225,7 +228,8 @@ fn a_chain_ends_with_its_first_certificate_that_has_no_successor_in_the_file() {
 #[test]
 fn a_renewal_that_callers_would_refuse_is_worse() {
     let [root, issuing, old] = usual();
-    let (new, before) = (leaf(30, &issuing), served(&[&old, &issuing]));
+    let new = leaf(30, &issuing);
+    let before = served(&[&old, &issuing]);
     let next = ca("next", 400, Some(&root), None);
     let [_, other_issuing, other] = usual();
     let with =

@@ -103,7 +103,8 @@ async fn work_that_goes_on_keeps_its_turn_and_its_place() {
 #[tokio::test]
 async fn who_stops_waiting_holds_nobody_up() {
     let fair = fair(10, 1);
-    let (one, two) = (fair.enter("one", 1).unwrap(), fair.enter("two", 1).unwrap());
+    let one = fair.enter("one", 1).unwrap();
+    let two = fair.enter("two", 1).unwrap();
     let turn = one.turn().await;
     let again = fair.enter("one", 1).unwrap();
     {
@@ -122,7 +123,8 @@ async fn one_party_gets_a_second_core_before_it_computes_on_the_first() {
     let before = fair.enter("one", 1).unwrap();
     let both = [before.turn().await, before.turn().await];
     let requests = [(); 2].map(|()| {
-        let (place, fair) = (fair.enter("one", 1).unwrap(), Arc::clone(&fair));
+        let place = fair.enter("one", 1).unwrap();
+        let fair = Arc::clone(&fair);
         tokio::spawn(async move { (place.turn().await, fair.has_others()) })
     });
     tokio::task::yield_now().await;
@@ -211,7 +213,8 @@ async fn a_turn_that_nobody_collects_is_passed_on() {
     let fair = fair(10, 1);
     let [one, two, three] = ["one", "two", "three"].map(|party| fair.enter(party, 1).unwrap());
     let turn = one.turn().await;
-    let (mut gives_up, mut waits) = (Box::pin(two.turn()), Box::pin(three.turn()));
+    let mut gives_up = Box::pin(two.turn());
+    let mut waits = Box::pin(three.turn());
     assert!(gives_up.as_mut().now_or_never().is_none());
     assert!(waits.as_mut().now_or_never().is_none());
     drop(turn);
@@ -250,7 +253,8 @@ async fn a_newcomer_overtakes_a_flood_that_reached_the_only_thread_before_it() {
     let order = Arc::new(Mutex::new(Vec::new()));
     let parties = std::iter::repeat_n("flood", 20).chain(["other"]);
     let requests = Vec::from_iter(parties.map(|party| {
-        let (place, order) = (fair.enter(party, 1).unwrap(), Arc::clone(&order));
+        let place = fair.enter(party, 1).unwrap();
+        let order = Arc::clone(&order);
         tokio::spawn(async move {
             let _turn = place.turn().await;
             order.lock().unwrap().push(party);

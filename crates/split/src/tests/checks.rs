@@ -434,7 +434,8 @@ fn nobody_keeps_a_part_until_all_have_proven_theirs() {
         honest.transcript,
         world.dtas[2].id,
     ));
-    let (commitment, proof) = (hex(own.commitment()), Hex(proof.unwrap().to_bytes()));
+    let commitment = hex(own.commitment());
+    let proof = Hex(proof.unwrap().to_bytes());
     let request = with(
         &world,
         Ready {

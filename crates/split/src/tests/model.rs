@@ -189,7 +189,8 @@ impl Model for Rules {
     }
 
     fn next_state(&self, before: &State, (at, action): Self::Action) -> Option<State> {
-        let (dta, was_sent) = (&before.dtas[at], |sent| before.sent.contains(&sent));
+        let dta = &before.dtas[at];
+        let was_sent = |sent| before.sent.contains(&sent);
         let is_new = |split| dta.keys.iter().all(|(key, _)| *key < split);
         let has_opened = |split, to: Openings| {
             let all = DTAS.iter().all(|&by| {

@@ -214,7 +214,8 @@ impl World {
 
     /// Everybody joins, and the dealers' holders sign. Returns the request for the dealings.
     pub(super) fn opened(&mut self, order: &Order) -> Request {
-        let (first, parties) = (Request::of(order.clone()), self.parties(order));
+        let first = Request::of(order.clone());
+        let parties = self.parties(order);
         let mut next = first.clone();
         for member in &order.members {
             let dta = self.of(member.authority);
@@ -280,7 +281,8 @@ impl World {
     }
 
     pub(super) fn finish(&mut self, ready: &Request) {
-        let (request, order) = (self.kept(ready), &ready.order);
+        let request = self.kept(ready);
+        let order = &ready.order;
         for member in &order.members {
             assert_eq!(
                 self.of(member.authority).ask(&request),

@@ -186,13 +186,15 @@ impl Document {
             return Err(BackupError::Tables);
         }
 
-        let (mut rows, mut macs) = (Rows::default(), std::collections::BTreeMap::new());
+        let mut rows = Rows::default();
+        let mut macs = std::collections::BTreeMap::new();
         for (table, json) in Table::ALL.into_iter().zip(tables) {
             if !json.rows.is_sorted_by(|a, b| a.key < b.key) {
                 return Err(BackupError::RowOrder(table.name()));
             }
             for row in &json.rows {
-                let (body, mac) = (row.body.clone(), row.mac);
+                let body = row.body.clone();
+                let mac = row.mac;
                 rows.put(table, row.key.clone(), Row { body, mac });
             }
             let count = i64::try_from(json.rows.len()).expect("rows fit into 63 bits");

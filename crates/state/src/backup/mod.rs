@@ -116,10 +116,8 @@ impl Backup {
 
     /// Builds the file from these two lines, without checking them.
     pub fn join(document: &[u8], trailer: &[u8]) -> Vec<u8> {
-        let (lines, sha256) = (
-            first_lines(document),
-            Trailer::read(trailer).ok().map(|it| it.sha256),
-        );
+        let lines = first_lines(document);
+        let sha256 = Trailer::read(trailer).ok().map(|it| it.sha256);
         let first = lines
             .iter()
             .find(|first| Some(hash(first, document)) == sha256);

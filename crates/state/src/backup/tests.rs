@@ -122,7 +122,8 @@ fn only_a_backup_with_a_part_has_version_2_and_it_opens_and_restores() {
         directory,
     } = backed();
     assert!(backup.to_bytes().starts_with(b"dta backup v1\n"));
-    let (key, bank) = (world.key(), "bank".parse().unwrap());
+    let key = world.key();
+    let bank = "bank".parse().unwrap();
     let given = (part(Some(2)), mpin::MasterSecret::random().unwrap());
     let added = state.add_part(&key, &bank, mpin::Suite::Ro, given, None, now());
     let registry = added.unwrap().registry;
@@ -151,7 +152,8 @@ fn a_part_with_its_order_raises_the_versions_of_the_database_and_its_backups() {
             .pragma_query_value(None, "user_version", |row| row.get::<_, i64>(0))
             .unwrap()
     };
-    let (key, bank) = (world.key(), "bank".parse().unwrap());
+    let key = world.key();
+    let bank = "bank".parse().unwrap();
     let order = split::Order {
         id: base::Hex([1; 16]),
         created: 1,

@@ -115,10 +115,8 @@ fn the_header_of_an_escrow_is_byte_for_byte_as_documented() {
         suite: mpin::Suite::Ro,
         commitment: &[0x0c; 48],
     });
-    let (authority, set) = (
-        AuthorityId::from_bytes([0xaa; 32]),
-        SetId::from_bytes([0x55; 16]),
-    );
+    let authority = AuthorityId::from_bytes([0xaa; 32]);
+    let set = SetId::from_bytes([0x55; 16]);
     let text = |of: Escrowed<'_>| String::from_utf8(of.info(authority, set)).unwrap();
     assert_eq!(
         text(of),

@@ -22,7 +22,8 @@ fn token(key: &HsmKey) -> SoftHsm {
 fn k_hsm_wrapped_in_a_token_opens_there_and_only_in_its_context() {
     let world = World::new();
     let manifest = &world.manifest.manifest;
-    let (key, context) = (&manifest.hsm_keys[0], world.context());
+    let key = &manifest.hsm_keys[0];
+    let context = world.context();
     let hsm = token(key);
     let k_hsm = KHsm::random().unwrap();
     let check = k_hsm.check_value(&context.set_id, context.epoch);
@@ -57,7 +58,8 @@ fn k_hsm_wrapped_in_a_token_opens_there_and_only_in_its_context() {
 #[test]
 fn a_wrap_that_opens_to_another_key_than_the_manifests_is_refused() {
     let world = World::new();
-    let (key, context) = (&world.manifest.manifest.hsm_keys[0], world.context());
+    let key = &world.manifest.manifest.hsm_keys[0];
+    let context = world.context();
     let hsm = token(key);
     let wrap = wrap_k_hsm(&hsm.client(), key, &context, &khsm([1; 32])).unwrap();
     let other = khsm([2; 32]).check_value(&context.set_id, context.epoch);
@@ -72,8 +74,10 @@ fn a_wrap_that_opens_to_another_key_than_the_manifests_is_refused() {
 #[test]
 fn another_token_with_a_key_of_the_same_label_opens_nothing() {
     let world = World::new();
-    let (key, context) = (&world.manifest.manifest.hsm_keys[0], world.context());
-    let (mine, other) = (token(key), token(key));
+    let key = &world.manifest.manifest.hsm_keys[0];
+    let context = world.context();
+    let mine = token(key);
+    let other = token(key);
     let k_hsm = KHsm::random().unwrap();
     let check = k_hsm.check_value(&context.set_id, context.epoch);
     let wrap = wrap_k_hsm(&mine.client(), key, &context, &k_hsm).unwrap();
@@ -87,7 +91,8 @@ fn another_token_with_a_key_of_the_same_label_opens_nothing() {
 #[test]
 fn an_hsm_that_is_gone_is_said_and_nothing_opens() {
     let world = World::new();
-    let (key, context) = (&world.manifest.manifest.hsm_keys[0], world.context());
+    let key = &world.manifest.manifest.hsm_keys[0];
+    let context = world.context();
     let mut hsm = token(key);
     let k_hsm = KHsm::random().unwrap();
     let check = k_hsm.check_value(&context.set_id, context.epoch);
@@ -107,7 +112,8 @@ fn an_hsm_that_is_gone_is_said_and_nothing_opens() {
 
 #[test]
 fn the_check_value_differs_with_key_set_and_epoch() {
-    let (set, other) = (SetId::from_bytes([1; 16]), SetId::from_bytes([2; 16]));
+    let set = SetId::from_bytes([1; 16]);
+    let other = SetId::from_bytes([2; 16]);
     let check = |byte, set, epoch| khsm([byte; 32]).check_value(set, Epoch::new(epoch));
     let base = check(1, &set, 1);
     assert_eq!(base, check(1, &set, 1));

@@ -16,7 +16,8 @@ const SECOND: SessionId = [2; 16];
 
 /// A state directory whose changes are made in the session `FIRST`.
 fn begun() -> (World, tempfile::TempDir, StateDir) {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let world = World::new();
+    let directory = tempfile::tempdir().unwrap();
     fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o700)).unwrap();
     let mut state = world.create(directory.path()).unwrap();
     state.work_in(FIRST);
@@ -67,7 +68,8 @@ fn each_change_goes_on_from_the_root_that_the_one_before_it_left() {
 fn an_older_copy_is_refused_by_the_highest_generation_that_any_entry_names() {
     let (world, directory, mut state) = begun();
     add(&world, &mut state, "alpha");
-    let (older, before) = (copy(&state), logged(&state, FIRST));
+    let older = copy(&state);
+    let before = logged(&state, FIRST);
     add(&world, &mut state, "beta");
     let after = logged(&state, FIRST);
     assert_eq!(

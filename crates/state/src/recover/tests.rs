@@ -80,7 +80,8 @@ fn the_domain_key_alone_opens_a_backup_and_the_secrets_are_the_same_after_a_reco
     let after = recovered.unlock(&to).unwrap();
     assert_eq!(after.generation(), before.generation() + 1);
     for (old, new) in before.master_keys().zip(after.master_keys()) {
-        let (old_secret, new_secret) = (world.key().open_master(old), to.open_master(new));
+        let old_secret = world.key().open_master(old);
+        let new_secret = to.open_master(new);
         assert_eq!(
             *old_secret.unwrap().to_be_bytes(),
             *new_secret.unwrap().to_be_bytes()

@@ -34,7 +34,8 @@ fn child() {
     let read = |name: &str| -> World {
         serde_json::from_slice(&fs::read(directory.join(name)).unwrap()).unwrap()
     };
-    let (world, path) = (read("world.json"), directory.join("dta"));
+    let world = read("world.json");
+    let path = directory.join("dta");
     say("start");
     let open = || StateDir::open(&path).unwrap();
     match job.to_str().unwrap() {
@@ -58,7 +59,8 @@ fn child() {
 
 /// Each even generation adds a key, and each odd one removes one.
 fn rotate(state: &mut StateDir, world: &World) {
-    let (key, bank) = (world.key(), bank());
+    let key = world.key();
+    let bank = bank();
     for generation in state.generation().unwrap().. {
         let made = if generation % 2 == 1 {
             let made = state.rotate_master_key(&key, &bank, None, now());
@@ -74,7 +76,8 @@ fn rotate(state: &mut StateDir, world: &World) {
 
 /// Each even generation adds a revocation, and each odd one removes one.
 fn revoke(state: &mut StateDir, world: &World) {
-    let (key, bank) = (world.key(), bank());
+    let key = world.key();
+    let bank = bank();
     let mut held = state.revocations(&key).unwrap();
     for generation in state.generation().unwrap().. {
         let after = (generation % 2 == 1).then_some(Revocation {
@@ -111,7 +114,8 @@ fn change_hsms(state: &mut StateDir, world: &World) {
 
 /// Each generation adds a signing key.
 fn add_signing_keys(state: &mut StateDir, world: &World) {
-    let (key, bank) = (world.key(), bank());
+    let key = world.key();
+    let bank = bank();
     for number in state.generation().unwrap().. {
         let new = signing_key(u32::try_from(number).unwrap());
         let made = state.add_signing_key(&key, &bank, new, now());
@@ -290,7 +294,8 @@ fn a_revocation_killed_at_any_moment_is_not_made_or_made_and_none_that_returned_
 #[test]
 fn a_rotation_killed_at_any_moment_leaves_the_old_keys_or_the_new_and_all_that_are_served_open() {
     let mut killed = Killed::founded();
-    let (key, bank) = (killed.world.key(), bank());
+    let key = killed.world.key();
+    let bank = bank();
     let mut state = StateDir::open(&killed.path).unwrap();
     state.rotate_master_key(&key, &bank, None, now()).unwrap();
     let retired = state.retire_master_key(&key, &bank, key_version(1), now());

@@ -102,7 +102,8 @@ impl PageQuery {
     /// # Errors
     /// [`FieldError`] for anything else.
     pub fn parse(query: Option<&str>) -> Result<Self, FieldError> {
-        let (mut from, mut to) = (None, None);
+        let mut from = None;
+        let mut to = None;
         for pair in query.unwrap_or_default().split_terminator('&') {
             match pair.split_once('=') {
                 Some(("from", index)) if from.is_none() => from = Some(number("from", index)?),

@@ -77,7 +77,8 @@ impl TimePermitRequest {
             return Err(FieldError::new("days", "extends past the year 9999"));
         }
 
-        let (first, chunks) = (request.first_chunk, request.chunk_count());
+        let first = request.first_chunk;
+        let chunks = request.chunk_count();
         if first >= chunks {
             let reason = format!(
                 "there are {chunks} chunks, numbered from 0, so chunk {first} does not exist"

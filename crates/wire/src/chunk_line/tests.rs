@@ -30,7 +30,8 @@ fn chunk(line: &[u8]) -> ChunkLine {
 
 #[test]
 fn a_chunk_is_believed_as_the_answer_to_its_request_to_its_d_ta_only() {
-    let (key, here) = (key(), context(1, "base"));
+    let key = key();
+    let here = context(1, "base");
     let line = ChunkLine::sign(&here, FIRST, CONTENT, &key).unwrap();
     assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
     assert_eq!(line.capacity(), line.len(), "it grew, and left copies");
@@ -52,7 +53,8 @@ fn a_chunk_is_believed_as_the_answer_to_its_request_to_its_d_ta_only() {
 
 #[test]
 fn a_chunk_that_is_moved_or_called_the_last_is_refused() {
-    let (key, here) = (key(), context(1, "base"));
+    let key = key();
+    let here = context(1, "base");
     let line = ChunkLine::sign(&here, FIRST, CONTENT, &key).unwrap();
     let text = std::str::from_utf8(&line).unwrap();
     for forged in [

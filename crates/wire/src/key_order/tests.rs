@@ -48,11 +48,9 @@ fn an_order_is_written_in_one_way_which_never_changes() {
 #[test]
 fn an_order_holds_under_the_key_that_signed_it_and_no_other() {
     for algorithm in [Algorithm::Ed25519, Algorithm::EcdsaP256Sha256] {
-        let (signer, other, new) = (
-            SigningKey::generate(algorithm).unwrap(),
-            pair(),
-            SigningKey::generate(algorithm).unwrap(),
-        );
+        let signer = SigningKey::generate(algorithm).unwrap();
+        let other = pair();
+        let new = SigningKey::generate(algorithm).unwrap();
         let signed = SignedKeyOrder::sign(order(new.verifying_key()), &signer).unwrap();
         let read = SignedKeyOrder::parse(signed.to_text().as_bytes()).unwrap();
         assert_eq!(read, signed);

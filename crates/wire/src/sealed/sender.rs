@@ -116,7 +116,8 @@ mod tests {
         .map(|key| <[u8; 32]>::from_hex(key).unwrap());
         let ephemeral = PrivateKey::from_private_key(&X25519, &ephemeral).unwrap();
         assert_eq!(ephemeral.compute_public_key().unwrap().as_ref(), enc);
-        let (info, plaintext) = (b"Ode on a Grecian Urn", b"Beauty is truth, truth beauty");
+        let info = b"Ode on a Grecian Urn";
+        let plaintext = b"Beauty is truth, truth beauty";
         let peer = UnparsedPublicKey::new(&X25519, recipient);
         let ciphertext = agree(&ephemeral, peer, Unspecified, |dh| {
             encrypt(dh, [enc, recipient], info, plaintext, b"Count-0")

@@ -288,7 +288,8 @@ impl Parameters {
             return Err(malformed(format!("`tag` must be \"{REQUEST_TAG}\"")));
         }
 
-        let (created, expires) = (seconds("created")?, seconds("expires")?);
+        let created = seconds("created")?;
+        let expires = seconds("expires")?;
         if expires <= created || expires - created > WINDOW_SECONDS {
             let detail = format!("`expires` must be 1 to {WINDOW_SECONDS} seconds after `created`");
             return Err(malformed(detail));

@@ -138,7 +138,8 @@ fn a_body_that_asks_for_something_else_than_the_ticket_is_refused_and_the_part_n
     let key = key();
     let text = ticket().sign(&key).unwrap();
     let verified = verify_at(&text, key.verifying_key(), NOW).unwrap();
-    let (subject, device) = (ticket().subject, device());
+    let subject = ticket().subject;
+    let device = device();
     let other = IdentityHex::from_bytes([0xa2; 32]);
     let share = Grant::ClientShare;
     let permits = |last: &str| Grant::TimePermit {

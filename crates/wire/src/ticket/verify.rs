@@ -102,7 +102,8 @@ pub fn verify_ticket(
     }
 
     let key = key(&jws.keyid, &ticket.issuer).ok_or_else(|| {
-        let (keyid, issuer) = (&jws.keyid, &ticket.issuer);
+        let keyid = &jws.keyid;
+        let issuer = &ticket.issuer;
         let detail = format!("no signing key {keyid:?} of {issuer:?} is registered here");
         Problem::new(ProblemType::UnknownKey, detail)
     })?;

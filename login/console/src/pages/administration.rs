@@ -224,7 +224,8 @@ impl Frame<'_> {
         existing: &Existing,
         is_the_console: bool,
     ) -> Reply {
-        let (app, id) = (&shown.app, in_query(&shown.app.id));
+        let app = &shown.app;
+        let id = in_query(&shown.app.id);
         let kind = match app.public {
             true => "public client, without a secret",
             false => "confidential client, with a secret",

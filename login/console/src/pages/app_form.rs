@@ -174,9 +174,7 @@ fn field(
 }
 
 fn cell(row: &str, Member { key, label, .. }: &Member, rule: &Value) -> Markup {
-    let (value, list) = (
-        rule[key].as_str().unwrap_or_default(),
-        ["group", "resource"].contains(key).then_some(key),
-    );
+    let value = rule[key].as_str().unwrap_or_default();
+    let list = ["group", "resource"].contains(key).then_some(key);
     html! { label { (label) input name={ (row) "." (key) } value=(value) autocomplete="off" list=[list]; } }
 }

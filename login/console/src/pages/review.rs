@@ -203,7 +203,8 @@ fn who(owner: &Owner) -> Markup {
 }
 
 fn doubts(owner: &Owner) -> Markup {
-    let (name, doubts) = (visible(&owner.user.name), owner.through_help_desk());
+    let name = visible(&owner.user.name);
+    let doubts = owner.through_help_desk();
     html! {
         @if !doubts.is_empty() {
             h2 { "What came through the help desk" }

@@ -22,11 +22,13 @@ use crate::verifier::Declined;
 
 impl Visit<'_> {
     pub(super) async fn show_to_administrator(&self, path: &str, query: &Form) -> Page {
-        let (frame, field) = (&self.frame, |name| query.get(name).unwrap_or_default());
+        let frame = &self.frame;
+        let field = |name| query.get(name).unwrap_or_default();
         Ok(match path {
             "/groups" => frame.groups(&self.administer(Order::Groups).await?),
             "/group" => {
-                let (group, skip) = (field("name").trim(), field("skip").parse().unwrap_or(0));
+                let group = field("name").trim();
+                let skip = field("skip").parse().unwrap_or(0);
                 let members = Order::Members {
                     group: group.to_owned(),
                     skip,
@@ -171,7 +173,8 @@ impl Visit<'_> {
     }
 
     async fn existing(&self) -> Result<Existing, Declined> {
-        let (mut groups, apps) = (self.group_names().await, self.apps().await?);
+        let mut groups = self.group_names().await;
+        let apps = self.apps().await?;
         groups.extend(apps.iter().flat_map(|app| app.service_groups.clone()));
         groups.sort();
         groups.dedup();

@@ -28,7 +28,8 @@ impl Login<'_> {
 
     /// Saves a device that may no longer log in, and ends all that came of it.
     pub(crate) fn end_device(&self, device: &Device) -> Result<()> {
-        let (user, identity) = (device.user, device.identity);
+        let user = device.user;
+        let identity = device.identity;
         self.store.save_device(device)?;
         self.store.drop_permits(identity)?;
         self.store.end_sessions(Sessions::On(user, identity))?;
@@ -106,10 +107,8 @@ impl Login<'_> {
         }
 
         let console = desk.and_then(|desk| self.settings.app(&desk.application));
-        let (mut kept, is_admitted) = (
-            self.store.tenures(new.id)?,
-            console.is_none_or(|app| app.admits(new)),
-        );
+        let mut kept = self.store.tenures(new.id)?;
+        let is_admitted = console.is_none_or(|app| app.admits(new));
         let count = kept.len();
         kept.retain(|group, _| is_admitted && new.is_in(group));
 

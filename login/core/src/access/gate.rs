@@ -216,7 +216,8 @@ impl<'s> Locked<'_, 's> {
 
     /// The locked user, if `inviter` may invite them.
     pub(crate) fn invitable(&self, inviter: &Inviter<'_>) -> Result<Invitable<'_, 's>> {
-        let (login, user) = (self.login, self.login.store.user(self.user)?);
+        let login = self.login;
+        let user = self.login.store.user(self.user)?;
         let (maker, made_with) = match inviter {
             Inviter::Operator => (Maker::Operator, None),
             Inviter::Mail => (Maker::Mail, None),
@@ -266,7 +267,9 @@ impl<'s> Locked<'_, 's> {
 impl<'tx, 's> Recognised<'tx, 's> {
     /// Records the event `not-allowed` for a user who is in none of the application's groups.
     pub(crate) fn enter(self, app: &'tx App, flow: Flow) -> Result<Admitted<'tx, 's>> {
-        let (login, user, device) = (self.login, &self.user, &self.device);
+        let login = self.login;
+        let user = &self.user;
+        let device = &self.device;
         flow.expect_at(app, login)?;
         login
             .key_of(flow.master(login)?, device.master)
@@ -513,7 +516,8 @@ impl<'s> Login<'s> {
             return Ok(None);
         };
 
-        let (user, is_exclusive) = (user_of(&found), self.store.is_exclusive());
+        let user = user_of(&found);
+        let is_exclusive = self.store.is_exclusive();
         if is_exclusive {
             return work(&Locked { login: self, user }, found).map(Some);
         }
@@ -532,7 +536,8 @@ impl<'s> Login<'s> {
     ) -> Result<Vec<Invitable<'_, 's>>> {
         debug_assert!(self.store.is_exclusive());
 
-        let (mut given, mut all) = (self.store.given_addresses(Some(users))?, Vec::new());
+        let mut given = self.store.given_addresses(Some(users))?;
+        let mut all = Vec::new();
         let found = self.store.newcomers_among(users, self.now)?;
         for user in found.into_iter().filter(|user| !user.is_disabled()) {
             let given = given.remove(&user.id).filter(|given| given.is_of(&user));
@@ -625,7 +630,8 @@ impl<'s> Login<'s> {
 
     /// All that `client` could have now by this request.
     pub(crate) fn offer_to(&self, client: &App, asked: &Authorization) -> Offer {
-        let (mut resources, mut scopes) = (Vec::new(), BTreeMap::new());
+        let mut resources = Vec::new();
+        let mut scopes = BTreeMap::new();
         for resource in client.may_call.iter().filter(|one| asked.covers(one)) {
             let Ok(api) = self.check_call(client, resource) else {
                 continue;

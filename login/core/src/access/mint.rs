@@ -106,7 +106,8 @@ impl Issued {
         };
         api.expect(&[Flow::Api])?;
 
-        let (login, grant) = (api.who().login(), &self.grant);
+        let login = api.who().login();
+        let grant = &self.grant;
         let client = login.settings.app(&grant.authorization.client);
         let (Some(client), Some(owner), true) =
             (client, &grant.token_hash, grant.device == api.device())
@@ -152,8 +153,10 @@ impl Recognised<'_, '_> {
     /// A session at a browser, and its cookie. With a `sid`, it takes the place of that session, or continues what is
     /// left of it.
     pub(crate) fn session(&self, sid: Option<SessionId>) -> Result<(Secret, SessionId)> {
-        let (login, user) = (self.login(), self.user().id);
-        let (store, settings) = (&login.store, login.settings);
+        let login = self.login();
+        let user = self.user().id;
+        let store = &login.store;
+        let settings = login.settings;
 
         if let Some(sid) = sid {
             store.drop_cookie(user, sid)?;
@@ -190,7 +193,8 @@ impl Recognised<'_, '_> {
     }
 
     fn approval_at(&self, client: String) -> Result<SessionId> {
-        let (login, sid) = (self.login(), SessionId::of_its_own());
+        let login = self.login();
+        let sid = SessionId::of_its_own();
         let authorization = Authorization {
             client,
             ..Authorization::default()
@@ -224,7 +228,8 @@ impl Recognised<'_, '_> {
     }
 
     fn short_code(&self, purpose: Use, label: Option<String>) -> Result<Secret> {
-        let (login, code) = (self.login(), Secret::short());
+        let login = self.login();
+        let code = Secret::short();
         keep(
             login,
             SingleUse {
@@ -298,7 +303,8 @@ impl Admitted<'_, '_> {
 
     /// Fixes the most that the grant can ever get: its offer, with only the scopes that this user is allowed now.
     fn bind_to_an_offer(&self, authorization: &mut Authorization) {
-        let (login, app) = (self.who().login(), self.app());
+        let login = self.who().login();
+        let app = self.app();
         let offer = authorization.offer.take();
         let mut offer = offer.unwrap_or_else(|| login.offer_to(app, authorization));
 
@@ -317,7 +323,8 @@ impl Admitted<'_, '_> {
     /// Exchanges an authorization code for tokens.
     pub(crate) fn tokens(&self, code: Code) -> Result<Issued> {
         self.expect(&[code.flow()])?;
-        let (login, Code(mut grant)) = (self.who().login(), code);
+        let login = self.who().login();
+        let Code(mut grant) = code;
 
         // A PIN that was typed for one code keeps nobody signed in, except at a terminal.
         let has_chain = matches!(grant.authorization.via, None | Some(Via::Terminal))
@@ -355,7 +362,8 @@ impl Admitted<'_, '_> {
         let login = self.who().login();
         let next = Secret::derived(&login.settings.key, Label::NextRefreshToken, &chain.token.0);
         let secrets = (chain.next_access_token(login), Some(next));
-        let (presented, mut grant) = (chain.presented(login), chain.grant);
+        let presented = chain.presented(login);
+        let mut grant = chain.grant;
 
         // A chain that a verifier of 0.4.0 has begun keeps what its application has now.
         if grant.authorization.offer.is_none() {
@@ -409,7 +417,9 @@ impl Admitted<'_, '_> {
         (token, refresh): (Secret, Option<Secret>),
         issued_at: Seconds,
     ) -> Result<Issued> {
-        let (login, app, expires) = (self.who().login(), self.app(), issued_at + TOKEN_LIFE);
+        let login = self.who().login();
+        let app = self.app();
+        let expires = issued_at + TOKEN_LIFE;
         let owner = (grant.user, grant.device, &grant.authorization.client);
         if owner != (self.user().id, self.device(), &app.id) {
             return Err(mixed_up());
@@ -426,13 +436,11 @@ impl Admitted<'_, '_> {
         grant.expires = expires;
 
         if let Some(secret) = refresh {
-            let (key, end) = (
-                &login.settings.key,
-                grant.began
-                    + grant
-                        .authorization
-                        .refresh_life(login.settings.refresh_life),
-            );
+            let key = &login.settings.key;
+            let end = grant.began
+                + grant
+                    .authorization
+                    .refresh_life(login.settings.refresh_life);
             let next = Secret(key.pack(Label::Refresh, &(&grant.hash, secret), end));
             grant.refresh_hash = Some(login.hash_of_token(&next.0));
 

@@ -37,9 +37,8 @@ impl Hinted {
             };
         };
 
-        let (keys, is_ours) = (&settings.id_tokens, |hint: &Hint| {
-            hint.iss == settings.issuer.as_str()
-        });
+        let keys = &settings.id_tokens;
+        let is_ours = |hint: &Hint| hint.iss == settings.issuer.as_str();
         let retired = || keys.read_under_another_key(token).filter(is_ours);
         match keys.read(token).filter(is_ours) {
             Some(hint) => Self::Genuine(hint),

@@ -37,10 +37,8 @@ pub struct AddressSource {
 
 impl Login<'_> {
     pub fn provenance(&self, user: &User) -> Result<Provenance> {
-        let (given, mut through_help_desk) = (
-            self.store.given_address(user)?,
-            self.devices_through_help_desk(user.id)?,
-        );
+        let given = self.store.given_address(user)?;
+        let mut through_help_desk = self.devices_through_help_desk(user.id)?;
 
         let mut address = None;
         if let Some(given) = given {
@@ -78,7 +76,8 @@ impl Login<'_> {
             return Ok(());
         };
 
-        let (own, group) = (member.user(), member.group().to_owned());
+        let own = member.user();
+        let group = member.group().to_owned();
         let mut tenures = self.store.tenures(own.id)?;
         let tenure = *tenures.entry(group.clone()).or_insert_with(random);
         self.store.save_tenures(own.id, &tenures)?;
@@ -120,7 +119,8 @@ impl Login<'_> {
 
     /// A device can add others, so its descendants count too, even after it has ended.
     pub(super) fn devices_through_help_desk(&self, user: UserId) -> Result<Vec<String>> {
-        let (devices, mut roots) = (self.store.devices_of(&[user])?, Vec::new());
+        let devices = self.store.devices_of(&[user])?;
+        let mut roots = Vec::new();
         for device in &devices {
             if let Maker::Member { id, .. } = device.added_by
                 && !self.administers_now(id)?
@@ -151,11 +151,9 @@ impl Login<'_> {
                 }
             };
 
-            let (label, id, time) = (
-                &device.label,
-                device.identity.to_string(),
-                moment(device.enrolled_at),
-            );
+            let label = &device.label;
+            let id = device.identity.to_string();
+            let time = moment(device.enrolled_at);
             Some(format!(
                 "the device \"{label}\" ({id:.12}, set up {time}) {subject}{how}"
             ))

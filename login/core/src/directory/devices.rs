@@ -69,10 +69,8 @@ impl Login<'_> {
     }
 
     fn with_devices(&self, users: Vec<User>) -> Result<Vec<(User, Vec<DeviceView>)>> {
-        let (ids, mut owned) = (
-            Vec::from_iter(users.iter().map(|user| user.id)),
-            HashMap::<_, Vec<_>>::new(),
-        );
+        let ids = Vec::from_iter(users.iter().map(|user| user.id));
+        let mut owned = HashMap::<_, Vec<_>>::new();
         for device in self.store.devices_of(&ids)? {
             owned.entry(device.user).or_default().push(device);
         }
@@ -165,7 +163,8 @@ pub(crate) fn ancestors(
     follow: impl Fn(&Device) -> bool,
     is_wanted: impl Fn(&Device) -> bool,
 ) -> HashMap<DeviceId, DeviceId> {
-    let (mut found, mut handed_on) = (HashMap::new(), HashMap::new());
+    let mut found = HashMap::new();
+    let mut handed_on = HashMap::new();
     for device in devices {
         let sponsor = device.added_by.device().filter(|_| follow(device));
         let inherited = sponsor.and_then(|sponsor| handed_on.get(&sponsor).copied());

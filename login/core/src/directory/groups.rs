@@ -102,7 +102,8 @@ impl Login<'_> {
             None => format!("`help_desk.{key}`"),
         };
 
-        let (mut doubts, is_about_one) = (BTreeSet::new(), app.is_some());
+        let mut doubts = BTreeSet::new();
+        let is_about_one = app.is_some();
         let mut named = Vec::from_iter(self.settings.named_groups());
         let declared = named.iter().filter(|named| named.declares);
         let declared = Vec::from_iter(declared.map(|named| named.group.clone()));

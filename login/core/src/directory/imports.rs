@@ -209,7 +209,8 @@ impl Login<'_> {
 
     fn apply(&self, steps: &[Step]) -> Result<()> {
         for alike in steps.chunk_by(|one, next| discriminant(one) == discriminant(next)) {
-            let (mut added, mut gone) = (Vec::new(), Vec::new());
+            let mut added = Vec::new();
+            let mut gone = Vec::new();
             for step in alike {
                 match step {
                     Step::Add(person) => added.push(person),

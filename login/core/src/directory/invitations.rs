@@ -79,7 +79,9 @@ impl Login<'_> {
         life: Seconds,
         by_mail: bool,
     ) -> Result<Vec<Invitation>> {
-        let (mut wanted, mut letters, mut invitations) = (Vec::new(), Vec::new(), Vec::new());
+        let mut wanted = Vec::new();
+        let mut letters = Vec::new();
+        let mut invitations = Vec::new();
         for invitable in self.newcomers_to_invite(users, by_mail && self.settings.sends_mail)? {
             let letter = self.held_letter(invitable.user(), by_mail);
             let code = self.code_for(letter.as_ref());
@@ -165,7 +167,8 @@ impl Login<'_> {
 
     /// The text message for an invitation. One that a site has requested counts against the user's quota.
     pub fn text_message(&self, invitation: &Invitation, by_a_site: bool) -> Result<Secret> {
-        let (user, settings) = (&invitation.user, self.settings);
+        let user = &invitation.user;
+        let settings = self.settings;
         if by_a_site
             && !self.as_user(user.id, |_| self.afford(&[budgets::text_messages(user.id)]))?
         {

@@ -61,7 +61,8 @@ impl<'a> Login<'a> {
 
     /// The identities that this device had before each of its moves.
     pub(crate) fn earlier_selves(&self, device: &Device) -> Result<Vec<DeviceId>> {
-        let (mut earlier, mut next) = (Vec::new(), device.predecessor());
+        let mut earlier = Vec::new();
+        let mut next = device.predecessor();
         while let Some(identity) = next {
             earlier.push(identity);
             next = self

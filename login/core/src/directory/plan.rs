@@ -323,7 +323,8 @@ fn place<'a>(
     users: &'a [User],
     keys: &Keys<'_>,
 ) -> Result<Placed<'a>, String> {
-    let (mut known, mut skipped) = (Vec::new(), Vec::new());
+    let mut known = Vec::new();
+    let mut skipped = Vec::new();
     let mut spared = Vec::from_iter(list.spared.unwrap_or_default().iter().chain(kept));
     for (person, found) in list.people.iter().zip(recognise(list, users, keys)?) {
         match found {
@@ -344,7 +345,8 @@ fn place<'a>(
     }
 
     // Where each name and each id occurs, among the users and in the list.
-    let (mut holders, mut places) = (HashMap::<_, Vec<_>>::new(), HashMap::new());
+    let mut holders = HashMap::<_, Vec<_>>::new();
+    let mut places = HashMap::new();
     if !spared.is_empty() {
         let recognised: HashSet<_> = known
             .iter()
@@ -382,7 +384,8 @@ fn place<'a>(
     }
 
     // A user who stays keeps their name and id. Whoever would take either is skipped too, and their user stays in turn.
-    let (mut held, mut left_out) = (HashSet::new(), HashSet::new());
+    let mut held = HashSet::new();
+    let mut left_out = HashSet::new();
     while let Some(mark) = marks.pop() {
         let mut staying = holders.remove(&mark).unwrap_or_default();
         if let Some(at) = places.remove(&mark).filter(|at| left_out.insert(*at)) {
@@ -441,7 +444,8 @@ fn recognise<'u>(
     users: &'u [User],
     keys: &Keys<'_>,
 ) -> Result<Vec<Found<'u>>, String> {
-    let (mut names, mut ids) = (HashSet::new(), HashSet::new());
+    let mut names = HashSet::new();
+    let mut ids = HashSet::new();
     for person in people {
         person.check()?;
         if !names.insert(keys.key(&person.name)) || id_of(person).is_some_and(|id| !ids.insert(id))
@@ -453,7 +457,8 @@ fn recognise<'u>(
         }
     }
 
-    let (mut by_id, mut by_name) = (HashMap::new(), HashMap::new());
+    let mut by_id = HashMap::new();
+    let mut by_name = HashMap::new();
     for user in users {
         match user.stable_id.as_deref().filter(|id| ids.contains(*id)) {
             Some(id) => by_id.entry(id).or_insert_with(Vec::new).push(user),

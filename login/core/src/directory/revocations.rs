@@ -354,10 +354,8 @@ impl Login<'_> {
 
     /// The user's devices whose PIN, token or invitation the portal may have seen, with those that they added since.
     fn exposed(&self, user: UserId, from: Seconds, to: Seconds) -> Result<Vec<DeviceId>> {
-        let (all, tried) = (
-            self.store.devices_of(&[user])?,
-            self.store.devices_tried(user, from, to)?,
-        );
+        let all = self.store.devices_of(&[user])?;
+        let tried = self.store.devices_tried(user, from, to)?;
         let has_gap = self
             .store
             .has_event(user, What::EventsDropped, from - from % DAY, to)?;

@@ -80,7 +80,9 @@ fn distinguished<'g>(groups: impl Iterator<Item = &'g String>) -> BTreeSet<&'g S
 /// A distinguished name without what may differ between its spellings: case, the number of blanks, and the two
 /// ways to escape a character (RFC 4514, section 2.4).
 pub(super) fn comparable(dn: &str) -> String {
-    let (mut parts, mut part, mut rest) = (String::new(), Vec::new(), dn.as_bytes());
+    let mut parts = String::new();
+    let mut part = Vec::new();
+    let mut rest = dn.as_bytes();
     loop {
         let (byte, length) = match rest {
             [b'\\', next, ..] => match rest.get(1..3).and_then(|digits| hex::decode(digits).ok()) {

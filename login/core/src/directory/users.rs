@@ -161,7 +161,8 @@ impl Login<'_> {
             return Ok(None);
         }
         // An earlier release may have stored two names that are the same by today's rule. Each still finds its user.
-        let (before, today) = (folded_as_before(name), folded(name));
+        let before = folded_as_before(name);
+        let today = folded(name);
         match self.store.user_named(&before)? {
             None if today != before => self.store.user_named(&today),
             found => Ok(found),

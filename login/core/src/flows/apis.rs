@@ -49,10 +49,8 @@ impl Login<'_> {
     pub(super) fn asked_of_apis(&self, app: &App, form: &Form) -> Result<Authorization> {
         let resource = resource_in(app, form).or(app.default_resource.as_deref());
         let check = |resource: &str| self.check_call(app, resource).map(|_| resource.to_owned());
-        let (asked, allowed) = (
-            form.words("scope"),
-            app.allowed_scopes.iter().map(|rule| &rule.scope),
-        );
+        let asked = form.words("scope");
+        let allowed = app.allowed_scopes.iter().map(|rule| &rule.scope);
         let scopes = BTreeSet::from_iter(allowed.filter(|scope| asked.contains(&scope.as_str())));
 
         Ok(Authorization {
@@ -139,10 +137,8 @@ impl Login<'_> {
                 .iter()
                 .map(String::as_str),
         );
-        let (claims, (iat, exp)) = (
-            self.describe(&token, caller, caller, &scopes)?,
-            token.lifetime(),
-        );
+        let claims = self.describe(&token, caller, caller, &scopes)?;
+        let (iat, exp) = token.lifetime();
         Ok(claims.map(|claims| dated(claims, &caller.id, iat, exp)))
     }
 

@@ -52,7 +52,8 @@ impl Newcomer {
 
     /// Only the fields that differ from what the form showed for `user`.
     pub(super) fn changes_to(&self, user: &User) -> Person {
-        let (mut person, shown) = (self.person(), Self::of(user));
+        let mut person = self.person();
+        let shown = Self::of(user);
         person.full_name.take_if(|typed| *typed == shown.full_name);
         person.email.take_if(|typed| *typed == shown.email);
         person
@@ -210,10 +211,8 @@ impl Login<'_> {
 
     /// `own` is the user who shall have this name and address. What they have already is not in question.
     pub(super) fn refuse_look_alikes(&self, new: &Newcomer, own: Option<&User>) -> Result<()> {
-        let (name, email) = (
-            own.map(|own| &own.name),
-            own.and_then(|own| own.email.as_ref()),
-        );
+        let name = own.map(|own| &own.name);
+        let email = own.and_then(|own| own.email.as_ref());
         let wanted = [
             ("name", &new.name, name),
             ("mail address", &new.email, email),

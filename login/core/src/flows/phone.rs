@@ -102,7 +102,8 @@ impl Login<'_> {
         life: Seconds,
     ) -> Result<Secret> {
         let code = Secret::short();
-        let (hash, content) = (self.hash_for_phone(&code), json!(screen).to_string());
+        let hash = self.hash_for_phone(&code);
+        let content = json!(screen).to_string();
         self.store
             .add_waiting(room, hash, content, self.now, life)?;
         Ok(code)

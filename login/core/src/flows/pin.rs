@@ -199,10 +199,8 @@ impl Login<'_> {
         pending: &Pending,
         v: &Hex<48>,
     ) -> Option<(PendingLogin, LoginPoint)> {
-        let (u, v) = (
-            LoginPoint::from_compressed(&pending.u.0).ok()?,
-            LoginPoint::from_compressed(&v.0).ok()?,
-        );
+        let u = LoginPoint::from_compressed(&pending.u.0).ok()?;
+        let v = LoginPoint::from_compressed(&v.0).ok()?;
 
         let identity = &pending.identity.into();
         let claim = match pending.day {

@@ -44,7 +44,8 @@ impl Login<'_> {
             .filter(|address| app.has_among(&app.redirect, address))
             .ok_or(OAuth::UnknownRedirect.because("redirect_uri is not registered"))?;
 
-        let (code, content) = (Secret::long(), form.encoded_for(&app.id, &PARAMETERS));
+        let code = Secret::long();
+        let content = form.encoded_for(&app.id, &PARAMETERS);
         let hash = self.fleeting().tag(Label::Pushed, &[&app.id, &code.0]);
         let signing = detail_in(form)?.map(|_| hash.clone());
         self.check_request(form, app, redirect, signing.clone())?;

@@ -98,10 +98,8 @@ impl Login<'_> {
     ) -> Result<Registration> {
         let open = || self.open_as_either(name, token, [Use::Activation, Use::Registration]);
         self.with_code(open, |locked, Open { code, user }| {
-            let (owner, device) = (
-                locked.owner_of(&code)?,
-                DeviceName::new(user.id, public_key),
-            );
+            let owner = locked.owner_of(&code)?;
+            let device = DeviceName::new(user.id, public_key);
 
             let mut voucher = None;
             if device.public_key.len() != FIRST_KEY_BYTES {
@@ -175,7 +173,8 @@ impl Login<'_> {
         if v.len() > 97 {
             return Err(Refusal::Malformed.into());
         }
-        let (login, ticket) = (self.take_stock_login(&base::sha256(&mpin_id.0))?, random());
+        let login = self.take_stock_login(&base::sha256(&mpin_id.0))?;
+        let ticket = random();
         self.keep_stock_login(&ticket, &StockLogin { v, ..login })?;
         Ok(ticket)
     }
@@ -192,11 +191,9 @@ impl Login<'_> {
             });
         };
 
-        let (master, key, v) = (
-            self.stock_master()?,
-            device_key(&pending.device)?,
-            point(&pending.v)?,
-        );
+        let master = self.stock_master()?;
+        let key = device_key(&pending.device)?;
+        let v = point(&pending.v)?;
         let (user, device) = self.check_name(master, &pending.device)?;
         // No such name is accepted, but an earlier release may have left one.
         if self.is_a_sub(&user.name)? {
@@ -278,20 +275,18 @@ impl Login<'_> {
             ));
         }
 
-        let (master, name) = (
-            self.stock_master()?,
-            DeviceName {
-                mpin_id,
-                public_key,
-            },
-        );
-        let (key, u, v) = (device_key(&name)?, point(&u)?, point(&v)?);
+        let master = self.stock_master()?;
+        let name = DeviceName {
+            mpin_id,
+            public_key,
+        };
+        let key = device_key(&name)?;
+        let u = point(&u)?;
+        let v = point(&v)?;
         let (user, device) = self.check_name(master, &name)?;
 
-        let (claim, y) = (
-            Claim::without_permit(Suite::Milagro, &name.identity()),
-            Challenge::of_one_pass(time, &u, &message),
-        );
+        let claim = Claim::without_permit(Suite::Milagro, &name.identity());
+        let y = Challenge::of_one_pass(time, &u, &message);
         let attempt = Try {
             device: device.identity,
             user: user.id,
@@ -338,7 +333,8 @@ impl Login<'_> {
     /// Stores the login under a keyed hash of its ticket, and encrypted for that hash. Whoever knew the device's name
     /// could lock the device.
     fn keep_stock_login(&self, ticket: &Hash, login: &StockLogin) -> Result<()> {
-        let (key, user) = (self.fleeting(), login.device.user());
+        let key = self.fleeting();
+        let user = login.device.user();
         let hash = key.tag(Label::Ticket, &[&ticket.to_string()]);
         let plain = json!(login).to_string();
         let content = hex::encode(key.seal(Label::StockLogin, &[&hash], plain.as_bytes()));

@@ -153,7 +153,8 @@ impl Login<'_> {
                 api => api?,
             };
 
-            let (hash, wanted) = (chain.hash.clone(), form.words("scope"));
+            let hash = chain.hash.clone();
+            let wanted = form.words("scope");
             let Some(issued) = admitted.refreshed(chain, &wanted)? else {
                 self.store.end_grant(&hash)?;
                 admitted.note(What::TokenReused)?;

@@ -125,7 +125,8 @@ impl Login<'_> {
         Paired { spent, verdict }: &Paired,
         reward: impl FnOnce(Recognised<'_, '_>, &mut Finished) -> Result<T>,
     ) -> Result<(Finished, T)> {
-        let (attempt, refund) = (&spent.attempt, &spent.pledge.refund);
+        let attempt = &spent.attempt;
+        let refund = &spent.pledge.refund;
         if *verdict == Verdict::BadPin {
             return self.refuse_wrong_pin(attempt, spent.left);
         }
@@ -219,7 +220,8 @@ impl Login<'_> {
             0 => (Refusal::Locked, What::Locked),
             left => (Refusal::WrongPin { left }, What::WrongPin),
         };
-        let (user, device) = (attempt.user, Some(attempt.device));
+        let user = attempt.user;
+        let device = Some(attempt.device);
 
         self.as_user(user, |_| {
             self.note(what, user, device, None)?;
@@ -297,7 +299,9 @@ impl Login<'_> {
 
         // The device or its user may have ended during the pairing.
         let who = locked.recognise_by(master, facts)?;
-        let (user, device, mut finished) = (who.user(), who.device(), Finished::default());
+        let user = who.user();
+        let device = who.device();
+        let mut finished = Finished::default();
         if device.last_login.is_none() {
             finished.accepted.redirect = self.complete_enrolment(user, device)?;
             finished.devices_changed = true;

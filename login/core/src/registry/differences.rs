@@ -109,7 +109,8 @@ impl Login<'_> {
         after: &KnownApps,
         change: AppChange<'_>,
     ) -> Result<Vec<Difference>> {
-        let (registry, new) = (&before.registry, &after.registry.apps);
+        let registry = &before.registry;
+        let new = &after.registry.apps;
         // A command names what it changes, so it undoes nothing unseen.
         let named = || Registry::of(registry.apps.clone()).differences(new, &registry.apps);
 

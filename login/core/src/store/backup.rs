@@ -82,7 +82,8 @@ impl Database {
             }
             store.seal_under(&store.key, settings)
         })?;
-        let (users, generation) = (store.count_enabled_users()?, store.generation()?);
+        let users = store.count_enabled_users()?;
+        let generation = store.generation()?;
 
         if let Some(server) = place.server {
             Self::make_cluster(&home, server, |empty| store.copy_to(empty))?;
@@ -185,7 +186,8 @@ impl Store<'_> {
                 continue;
             }
 
-            let (names, width) = (columns.join(", "), columns.len());
+            let names = columns.join(", ");
+            let width = columns.len();
             let insert = |values: Vec<sql::Value>| {
                 let rows = (1..values.len() + 1).step_by(width);
                 let rows = Vec::from_iter(rows.map(|first| format!("({})", places(first, width))));

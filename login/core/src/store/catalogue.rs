@@ -31,7 +31,8 @@ impl Store<'_> {
             // Otherwise a planted function or operator could answer the examination itself.
             self.sql.script("SET LOCAL search_path = pg_catalog")?;
             let read = |row: &[sql::Value]| {
-                let (what, name): (String, String) = (column(row, 0)?, column(row, 1)?);
+                let what: String = column(row, 0)?;
+                let name: String = column(row, 1)?;
                 Ok(format!("{what} `{}`", shortened(&name)))
             };
             self.rows(include_str!("catalogue.sql"), &[&names, &path], read)

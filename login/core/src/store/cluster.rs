@@ -173,7 +173,8 @@ impl Store<'_> {
         let asked = Instant::now();
         let mut rows = self.rows(sql, &[], |row| Ok(row.to_vec()))?;
         let row = rows.pop().ok_or_else(no_meta)?;
-        let (head, life) = (self.head_in(&row)?, life_of_head(column(&row, 0)?));
+        let head = self.head_in(&row)?;
+        let life = life_of_head(column(&row, 0)?);
         self.sql.cache_row(row, asked + life);
         Ok(head)
     }
@@ -198,7 +199,8 @@ impl Store<'_> {
     }
 
     fn head_in(&self, row: &[sql::Value]) -> Result<Head> {
-        let (era, needs): (String, i64) = (column(row, 1)?, column(row, 4)?);
+        let era: String = column(row, 1)?;
+        let needs: i64 = column(row, 4)?;
         if needs > VERSION {
             return Err(Error::Unusable {
                 what: format!(

@@ -43,7 +43,8 @@ impl Database {
         home.set_foreign_log_aside()?;
         let mut database = Self::in_file(&path)?;
         let mut store = database.unwatched()?;
-        let (version, anchored) = (store.examine_file()?, home.anchored());
+        let version = store.examine_file()?;
+        let anchored = home.anchored();
 
         let found = if version > 1 {
             store.unlock(settings)?;
@@ -153,10 +154,8 @@ impl Database {
 impl Store<'_> {
     /// The era is the process's. The schema is examined again whenever something has changed it.
     pub(super) fn file_head(&self, era: Era) -> Result<Head> {
-        let (home, changes) = (
-            self.database.home(),
-            self.value("PRAGMA schema_version", &[])?,
-        );
+        let home = self.database.home();
+        let changes = self.value("PRAGMA schema_version", &[])?;
         if changes != home.schema.load(Ordering::Relaxed) {
             if self.examine_file()? != VERSION {
                 return Err(Error::Forged("its version".to_owned()));

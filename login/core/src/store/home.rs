@@ -176,7 +176,8 @@ impl Home {
 
     /// Writes the anchor anew, and keeps it open for [`Self::anchor`].
     pub(super) fn drop_anchor(&self, generation: i64) -> Result<()> {
-        let (scratch, path) = (self.scratch()?, self.path(ANCHOR));
+        let scratch = self.scratch()?;
+        let path = self.path(ANCHOR);
         let file = File::options().write(true).mode(0o600).open(&scratch);
         *lock(&self.anchor) = (Anchor::default(), Some(file.map_err(at(&path))?));
         self.anchor(generation)?;
@@ -209,7 +210,8 @@ impl Home {
             return false;
         };
 
-        let (mut watched, modified) = (lock(watched), file.modified().ok());
+        let mut watched = lock(watched);
+        let modified = file.modified().ok();
         if file.ino() != watched.inode || file.len() == 0 {
             return false;
         }

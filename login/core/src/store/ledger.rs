@@ -81,15 +81,13 @@ impl Store<'_> {
 
         let row = |note: &Note<'_>| {
             let user = note.user.map(|user| user.to_string()).unwrap_or_default();
-            let (
-                what,
-                Note {
-                    device,
-                    client,
-                    detail,
-                    ..
-                },
-            ) = (note.what.name(), note);
+            let what = note.what.name();
+            let Note {
+                device,
+                client,
+                detail,
+                ..
+            } = note;
             to_columns(&[&at, &what, &user, device, client, &address, detail])
         };
 
@@ -114,10 +112,8 @@ impl Store<'_> {
             ("at <=", filter.until.as_ref().map(|until| until as _)),
         ];
 
-        let (mut condition, mut values) = (
-            "true".to_owned(),
-            vec![&most as &dyn ToColumn, &filter.skip],
-        );
+        let mut condition = "true".to_owned();
+        let mut values = vec![&most as &dyn ToColumn, &filter.skip];
         for (test, value) in tests {
             if let Some(value) = value {
                 values.push(value);

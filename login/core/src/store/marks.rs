@@ -40,7 +40,8 @@ impl Store<'_> {
     /// Examines the schema, counts one more generation, and anchors it.
     pub(super) fn leave_mark(&self) -> Result<()> {
         self.examine_cluster()?;
-        let (home, era) = (self.database.home(), self.head().era.to_string());
+        let home = self.database.home();
+        let era = self.head().era.to_string();
         let anchored = home.generation();
 
         let generation = self.atomically(|| {

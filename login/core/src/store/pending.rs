@@ -37,10 +37,8 @@ impl Store<'_> {
         now: Seconds,
         life: Seconds,
     ) -> Result<()> {
-        let (owner, kind) = (
-            format!("{}:{}", room.kind, room.owner),
-            format!("{}:%", room.kind),
-        );
+        let owner = format!("{}:{}", room.kind, room.owner);
+        let kind = format!("{}:%", room.kind);
 
         let expect_room = || {
             let own = "SELECT count(*) FROM errand WHERE owner = ?1 AND expires > ?2";

@@ -62,7 +62,8 @@ impl Store<'_> {
     /// Like [`Self::users_at`], but also finds the address in another form. That may read every user, so no
     /// unauthenticated caller can ask for it.
     pub(crate) fn users_at_any_form_of(&self, address: &str) -> Result<Vec<User>> {
-        let (wanted, mut found) = (mailbox(address), self.users_at(address)?);
+        let wanted = mailbox(address);
+        let mut found = self.users_at(address)?;
 
         if !address.is_ascii() || wanted.contains("xn--") {
             let sql = "SELECT id, email FROM user WHERE length(email) != octet_length(email)";

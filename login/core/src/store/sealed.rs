@@ -130,7 +130,8 @@ impl Store<'_> {
     ) -> Result<Vec<R>> {
         let table = &R::TABLE;
         let at = table.columns.iter().position(|one| *one == name);
-        let (at, mut found) = (at.expect("the store names its own columns"), Vec::new());
+        let at = at.expect("the store names its own columns");
+        let mut found = Vec::new();
 
         for wanted in wanted.chunks(AT_ONCE) {
             let wanted = Vec::from_iter(wanted.iter().map(ToColumn::to_column));
@@ -179,7 +180,8 @@ impl Store<'_> {
         &self,
         records: impl IntoIterator<Item = &'r R>,
     ) -> Result<()> {
-        let (table, mut values) = (&R::TABLE, Vec::new());
+        let table = &R::TABLE;
+        let mut values = Vec::new();
         for record in records {
             let row = record.values();
             let mac = Value::Text(table.mac(&self.key, &row));
@@ -214,7 +216,9 @@ impl Store<'_> {
         old: &R,
         new: &R,
     ) -> Result<T> {
-        let (table, old, new) = (&R::TABLE, old.values(), new.values());
+        let table = &R::TABLE;
+        let old = old.values();
+        let new = new.values();
         let macs = [&old, &new].map(|values| table.mac(&self.key, values));
 
         let mut values: Vec<&dyn ToColumn> = vec![&old[0], &macs[0], &macs[1]];

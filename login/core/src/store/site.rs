@@ -49,7 +49,8 @@ impl Store<'_> {
     /// The file lies beside `login.db`, so it needs a MAC as the rows do. It has one under each wrapping key, because a
     /// restore changes the key of the rows.
     pub(crate) fn remember_apps(&self, settings: &Settings, value: &impl Serialize) -> Result<()> {
-        let (home, content) = (self.database.home(), json!(value).to_string());
+        let home = self.database.home();
+        let content = json!(value).to_string();
         let tags = guards(settings).map(|key| key.tag(Label::Registry, &[&content]) + "\n");
         let scratch = home.scratch()?;
         fs::write(&scratch, format!("{content}\n{}", String::from_iter(tags)))

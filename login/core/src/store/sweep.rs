@@ -75,8 +75,8 @@ impl Store<'_> {
         loop {
             let found: Vec<Value> = self.column(&find, values)?;
             for keys in found.chunks(AT_ONCE) {
-                let (among, skip_locked) =
-                    (places(values.len() + 1, keys.len()), self.sql.skip_locked());
+                let among = places(values.len() + 1, keys.len());
+                let skip_locked = self.sql.skip_locked();
                 let sql = format!(
                     "DELETE FROM {table} WHERE ({condition}) AND {key} IN (SELECT {key} FROM {table} WHERE {key} IN ({among}) {skip_locked})"
                 );

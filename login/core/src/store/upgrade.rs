@@ -121,8 +121,8 @@ impl Store<'_> {
             "SELECT hash, token_hash, content FROM old_code",
             &[],
             |row| {
-                let (hash, token_hash): (String, Option<String>) =
-                    (column(row, 0)?, column(row, 1)?);
+                let hash: String = column(row, 0)?;
+                let token_hash: Option<String> = column(row, 1)?;
                 let packed_for = token_hash.as_ref().unwrap_or(&hash);
                 let Some((expires, (authorization, old))) = key
                     .unpack_dated::<(Authorization, Packed)>(

@@ -152,7 +152,8 @@ fn the_address_of_a_dismissed_member_invites_nobody_even_after_her_return() {
             world.put_into(hedy, &["desk"]);
         },
         |world, _| {
-            let (login, phone) = (world.login(), ["phone".to_owned()]);
+            let login = world.login();
+            let phone = ["phone".to_owned()];
             login
                 .revoke(&login.named("hedy").unwrap(), &phone, Ending::Lost)
                 .unwrap();

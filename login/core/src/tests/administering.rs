@@ -73,17 +73,17 @@ fn terms(table: Value) -> Terms {
 #[test]
 fn the_help_desk_gives_no_administrators_order_and_cannot_touch_one() {
     let world = site();
-    let ((_, desk), (ada, _)) = (
-        enter(&world, "hedy", &["desk"]),
-        enter(&world, "ada", &["root"]),
-    );
-    let (kim, only) = (world.user("kim").id, "only an administrator can");
+    let (_, desk) = enter(&world, "hedy", &["desk"]);
+    let (ada, _) = enter(&world, "ada", &["root"]);
+    let kim = world.user("kim").id;
+    let only = "only an administrator can";
     let describe = UserOrder::Describe(described("kim", ""));
     for one in [join("staff"), leave("staff"), UserOrder::Remove, describe] {
         says(order(&world, &desk, kim, &one), only);
     }
     says(order_app(&world, &desk, "shop", &AppOrder::NewSecret), only);
-    let (login, badge) = (world.login(), world.badge(&desk));
+    let login = world.login();
+    let badge = world.badge(&desk);
     for change in [INVITE, Change::Disable] {
         says(
             login.change_for(badge, ada, &change),
@@ -110,7 +110,8 @@ fn whatever_can_give_somebody_more_needs_a_fresh_pin() {
     ] {
         refused(order(&world, &token, kim, &one), Refusal::StaleRequest);
     }
-    let (login, badge) = (world.login(), world.badge(&token));
+    let login = world.login();
+    let badge = world.badge(&token);
     let confirm = Change::ConfirmAddress("kim@example.com".to_owned());
     for change in [INVITE, Change::Enable, confirm] {
         refused(login.change_for(badge, kim, &change), Refusal::StaleRequest);
@@ -255,7 +256,8 @@ fn of_several_saves_of_one_version_exactly_one_counts() {
     let world = site();
     let tokens = ["ada", "bob", "cid", "dan"].map(|name| (name, enter(&world, name, &["root"]).1));
     // No saver's verifier hears of another's change.
-    let (known, seen) = (known_apps(&world), app("shop", &world).version());
+    let known = known_apps(&world);
+    let seen = app("shop", &world).version();
     let save = |(name, token): &(&str, Secret)| {
         let order = AppOrder::Change {
             seen: seen.clone(),

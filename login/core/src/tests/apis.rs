@@ -53,7 +53,8 @@ impl Login<'_> {
 }
 
 pub(super) fn signed_in(groups: &[&str]) -> (World, Browser) {
-    let (mut world, mut browser) = (site(), new_browser());
+    let mut world = site();
+    let mut browser = new_browser();
     make_apis(&mut world);
     let phone = world.person("kim", groups);
     world.sign_in_at(&mut browser, &phone).unwrap();
@@ -74,7 +75,8 @@ fn a_token_for_an_api_opens_nothing_else_and_no_other_token_passes_for_one() {
     };
     let code = code_at(&back(&world, "shop", &[("resource", WIKI)])).unwrap();
     let tokens = world.login().buy("shop", &code).unwrap();
-    let (login, token) = (world.login(), text(&tokens["access_token"]));
+    let login = world.login();
+    let token = text(&tokens["access_token"]);
     let claims = part(token, 1);
     assert_eq!(part(token, 0)["typ"], "at+jwt");
     assert_eq!([&claims["aud"], &claims["client_id"]], [WIKI, "shop"]);
@@ -172,10 +174,12 @@ fn a_service_gets_a_token_only_for_its_apis_and_no_person_has_its_sub() {
     );
     drop(login);
 
-    let (phone, renamed) = (world.person("kim", &[]), Person::named("service:shop"));
+    let phone = world.person("kim", &[]);
+    let renamed = Person::named("service:shop");
     world.login().update(phone.name.user(), &renamed).unwrap();
     world.settings.stock = Some(world.settings.master.clone());
-    let (login, name) = (world.login(), &phone.name);
+    let login = world.login();
+    let name = &phone.name;
     let admit = |flow| {
         let wiki = app("wiki", &world);
         login.as_user(name.user(), |locked| {
@@ -221,10 +225,8 @@ fn an_application_gets_its_own_claims_and_only_the_groups_that_concern_it() {
         let names = ["groups", "role", "till", "policy", "preferred_username"];
         json!(names.map(|name| &claims[name]))
     };
-    let (tokens, login) = (
-        world.tokens(&browser, "shop", "openid groups profile"),
-        world.login(),
-    );
+    let tokens = world.tokens(&browser, "shop", "openid groups profile");
+    let login = world.login();
     for claims in [
         part(text(&tokens["id_token"]), 1),
         login.claims_for(&tokens).unwrap(),

@@ -71,7 +71,8 @@ fn text(value: &Value) -> &str {
 
 /// The `sid` of each logout that is due, which the shop then takes.
 fn logouts(world: &World) -> Vec<Value> {
-    let (login, app) = (world.login(), &world.settings.apps[0]);
+    let login = world.login();
+    let app = &world.settings.apps[0];
     let next = || {
         let logout = login.next_logout(app).unwrap()?;
         login.told(app, &logout, &Ok(())).unwrap();
@@ -373,10 +374,8 @@ fn a_logout_also_ends_the_tokens_of_an_earlier_session_that_has_gone_idle() {
 fn narrowing_or_removing_an_application_ends_its_tokens_for_good() {
     for is_removed in [false, true] {
         let (mut world, phone) = shop();
-        let (held, before) = (
-            tokens(&world, &world.sign_in(&phone), ""),
-            world.settings.apps.clone(),
-        );
+        let held = tokens(&world, &world.sign_in(&phone), "");
+        let before = world.settings.apps.clone();
         world.settings.apps[0].groups = vec!["payroll".to_owned()];
         world.settings.apps.retain(|_| !is_removed);
         world.login().follow_apps(&before).unwrap();

@@ -102,7 +102,8 @@ fn swapped_names_are_refused_at_once_in_a_backup_and_at_a_start() {
 #[test]
 fn the_macs_survive_a_new_signing_key_new_id_token_keys_and_a_new_master_key() {
     let mut world = World::new();
-    let (phone, code) = (world.enrol(&world.invite("alice")), world.invite("bob"));
+    let phone = world.enrol(&world.invite("alice"));
+    let code = world.invite("bob");
     let half_way = world.claim(&code).unwrap();
     world.settings.key = Key::derive(b"next");
     world.restart().unwrap();
@@ -167,10 +168,8 @@ fn mutate(world: &World, dice: &mut Dice) {
         ),
     };
     let column = text(dice.pick(&all(&format!("SELECT {columns} '{table}' ORDER BY 1"))));
-    let (rows, mut values) = (
-        all(&format!("SELECT {row} FROM {table}")),
-        all(&format!("SELECT {column} FROM {table}")),
-    );
+    let rows = all(&format!("SELECT {row} FROM {table}"));
+    let mut values = all(&format!("SELECT {column} FROM {table}"));
     if rows.is_empty() {
         return;
     }
@@ -204,10 +203,8 @@ mod slow {
     fn whatever_is_changed_in_the_tables_nobody_gains_an_account_a_group_or_a_device() {
         let mut world = World::new();
         let people = ["admin", "mallory", "leaver"].map(|name| {
-            let (phone, groups) = (
-                world.enrol(&world.invite(name)),
-                Some(vec![format!("of-{name}")]),
-            );
+            let phone = world.enrol(&world.invite(name));
+            let groups = Some(vec![format!("of-{name}")]);
             world
                 .login()
                 .save(&Person {
@@ -216,7 +213,8 @@ mod slow {
                     ..Person::default()
                 })
                 .unwrap();
-            let (lost, browser) = (world.add(&phone), world.sign_in(&phone));
+            let lost = world.add(&phone);
+            let browser = world.sign_in(&phone);
             world
                 .login()
                 .end(lost.name.id(), crate::Ending::Lost)
@@ -231,7 +229,8 @@ mod slow {
             )
         });
         world.login().disable(people[2].4.name.user()).unwrap();
-        let (genuine, anchor) = (world.dump(), fs::read(world.path("login.anchor")).unwrap());
+        let genuine = world.dump();
+        let anchor = fs::read(world.path("login.anchor")).unwrap();
         let seeds = if std::env::var_os("DTA_TEST_LONG").is_some() {
             2_000
         } else if world.postgres.is_some() {

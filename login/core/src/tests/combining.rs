@@ -201,7 +201,9 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let (pick, app, yes) = (|| (0..6_usize).prop_map(Pick), || 0..2_usize, any::<bool>);
+    let pick = || (0..6_usize).prop_map(Pick);
+    let app = || 0..2_usize;
+    let yes = any::<bool>;
     let mostly = || prop::bool::weighted(0.75);
     let waits = [
         30,
@@ -486,7 +488,8 @@ impl Run {
                 let token = tokens["refresh_token"]
                     .as_str()
                     .unwrap_or(text(&tokens["access_token"]));
-                let (grant, asked) = (self.things[thing].grant, form(&[("token", token)]));
+                let grant = self.things[thing].grant;
+                let asked = form(&[("token", token)]);
                 let id = self.app_of(grant);
                 self.world
                     .login()
@@ -537,7 +540,8 @@ impl Run {
             }
             Step::Revoke { device, lost } => {
                 let device = self.device(device)?;
-                let (login, name) = (self.world.login(), &self.phones[device].name);
+                let login = self.world.login();
+                let name = &self.phones[device].name;
                 let ending = if lost { Ending::Lost } else { Ending::Replaced };
                 let user = login.store.user(name.user()).unwrap();
                 login
@@ -560,14 +564,16 @@ impl Run {
                 self.model.enable(user);
             }
             Step::Rename { user } => {
-                let (user, name) = (self.user(user)?, self.new_name());
+                let user = self.user(user)?;
+                let name = self.new_name();
                 self.world
                     .login()
                     .update(self.users[user], &Person::named(&name))
                     .unwrap();
             }
             Step::Replace { user } => {
-                let (user, login) = (self.user(user)?, self.world.login());
+                let user = self.user(user)?;
+                let login = self.world.login();
                 login
                     .settle(&Vec::from_iter(
                         self.phones.iter().map(|phone| phone.name.id()),
@@ -681,7 +687,8 @@ impl Run {
             assert_eq!(is_good, holds, "thing {number} after {after:?}");
             if let Kind::Tokens(tokens) = &thing.kind {
                 let Grant { user, app, .. } = self.model.grants[thing.grant];
-                let (own, api) = (app.unwrap(), 1 - app.unwrap());
+                let own = app.unwrap();
+                let api = 1 - app.unwrap();
                 let at_api = is_for_an_api && self.holds(thing) && self.model.may_enter(user, api);
                 let active = [own, api].map(|at| login.is_active(APPS[at], tokens));
                 assert_eq!(
@@ -788,10 +795,8 @@ impl Run {
         else {
             return None;
         };
-        let (user, api) = (
-            self.model.grants[grant].user,
-            1 - self.model.grants[grant].app?,
-        );
+        let user = self.model.grants[grant].user;
+        let api = 1 - self.model.grants[grant].app?;
         let resource = match at_api {
             true => resource_of(APPS[api]),
             false => String::new(),
@@ -835,10 +840,8 @@ impl Run {
         if self.typed(device, signed_in, true).is_none() {
             return;
         }
-        let (sid, now) = (
-            self.world.login().named_by(&cookies).unwrap().unwrap().sid,
-            self.model.now,
-        );
+        let sid = self.world.login().named_by(&cookies).unwrap().unwrap().sid;
+        let now = self.model.now;
         match left.map(|cookie| self.model.sessions[cookie].clone()) {
             Some(old) if old.device == device => assert_eq!(old.sid, sid),
             Some(old) => self.model.log_out(old.sid),
@@ -881,7 +884,8 @@ impl Run {
 
     /// By the page's button, or after `/logout` without a hint has asked.
     fn sign_out(&mut self, cookie: usize, is_asked_to: bool) {
-        let (browser, is_named) = (&self.cookies[cookie], self.is_named(cookie));
+        let browser = &self.cookies[cookie];
+        let is_named = self.is_named(cookie);
         let asks = || {
             self.world
                 .log_out(browser, &[])
@@ -897,7 +901,8 @@ impl Run {
 
     fn end_session(&mut self, tokens: Pick, of_the_browser: bool) -> Option<()> {
         let (thing, tokens) = self.tokens(tokens)?;
-        let (number, login) = (self.things[thing].grant, self.world.login());
+        let number = self.things[thing].grant;
+        let login = self.world.login();
         let Grant {
             user,
             app,
@@ -962,10 +967,8 @@ impl Run {
             &format!("openid {SCOPE} {offline}"),
         );
         self.world.settings.apps[app].default_resource = None;
-        let (holds, session) = (
-            self.model.session_holds(cookie),
-            self.model.sessions[cookie].clone(),
-        );
+        let holds = self.model.session_holds(cookie);
+        let session = self.model.sessions[cookie].clone();
         let grant = Grant {
             session: Some(session.sid),
             began: session.began,
@@ -984,7 +987,8 @@ impl Run {
     }
 
     fn approve(&mut self, device: usize, app: usize, signs: bool) -> Option<usize> {
-        let (phone, grant) = (&self.phones[device], self.grant(device, app));
+        let phone = &self.phones[device];
+        let grant = self.grant(device, app);
         let approved = match signs {
             true => self.world.sign(phone, APPS[app]),
             false => self.world.approve_a_screen(phone, APPS[app]),
@@ -1009,10 +1013,8 @@ impl Run {
     }
 
     fn password(&mut self, device: usize, app: usize) -> Option<()> {
-        let (password, grant) = (
-            self.world.password(&self.phones[device], APPS[app]),
-            self.grant(device, app),
-        );
+        let password = self.world.password(&self.phones[device], APPS[app]);
+        let grant = self.grant(device, app);
         let password = self.typed(device, password, self.model.may_enter(grant.user, app))?;
         for thing in self
             .things
@@ -1102,8 +1104,8 @@ impl Run {
             true => self.model.list(device),
             false => self.model.devices[device].is_listed = false,
         }
-        let (settings, has_old_key) =
-            (&self.world.settings, self.model.devices[device].has_old_key);
+        let settings = &self.world.settings;
+        let has_old_key = self.model.devices[device].has_old_key;
         let previous = settings.previous.as_ref().filter(|_| has_old_key);
         let master = previous.map_or(&settings.master, |previous| &previous.master);
         let listed = self
@@ -1148,7 +1150,8 @@ impl Run {
             true => UserOrder::Join(group.to_owned()),
             false => UserOrder::Leave(group.to_owned()),
         };
-        let (login, id) = (self.world.login(), self.users[user]);
+        let login = self.world.login();
+        let id = self.users[user];
         let shown = login.store.find_user(id).unwrap();
         let seen = shown.map(|shown| login.provenance(&shown).unwrap().version);
         let done = login.administer(self.world.badge(&token), id, &order, seen.as_deref());
@@ -1193,10 +1196,8 @@ impl Run {
         let listed = Vec::from_iter(self.known_users().filter(|user| *user != without));
         let named =
             |user: &usize| Person::named(&login.store.user(self.users[*user]).unwrap().name);
-        let (people, lease) = (
-            Vec::from_iter(listed.iter().map(named)),
-            login.begin_import("one").unwrap(),
-        );
+        let people = Vec::from_iter(listed.iter().map(named));
+        let lease = login.begin_import("one").unwrap();
         let delivery = Delivery {
             life: HOUR,
             by_mail: false,
@@ -1227,10 +1228,8 @@ impl Run {
         );
         let counted =
             answer.and_then(|answer| self.world.login().count(&answer, &Browser::default()));
-        let (counted, receipt) = (
-            expect(counted, self.model.tries_left(device) > 0)?,
-            self.numbers.next()?,
-        );
+        let counted = expect(counted, self.model.tries_left(device) > 0)?;
+        let receipt = self.numbers.next()?;
         self.model.count(device, receipt);
         self.counted.push((counted, device, receipt, is_right));
         Some(())
@@ -1271,7 +1270,8 @@ impl Run {
 
     fn add_user(&mut self, groups: &[&'static str]) {
         let name = self.new_name();
-        let (phone, user) = (self.world.person(&name, groups), self.users.len());
+        let phone = self.world.person(&name, groups);
+        let user = self.users.len();
         self.users.push(phone.name.user());
         self.phones.push(phone);
         self.model.users.push(model::User {
@@ -1325,7 +1325,8 @@ impl Run {
             self.model
                 .allows_the_scope(app, &self.model.users[user].groups)
         });
-        let (now, grant) = (self.model.now, &mut self.model.grants[number]);
+        let now = self.model.now;
+        let grant = &mut self.model.grants[number];
         (grant.stage, grant.stage_since) = (grant.stage + 1, now);
         if let Kind::Tokens(tokens) = &kind {
             assert!(grant.session.is_none_or(|own| own == sid_of(tokens)));

@@ -50,7 +50,8 @@ pub(super) struct Kim {
 
 impl Kim {
     pub(super) fn with_a_site() -> (World, Self) {
-        let (mut world, secret) = (site(), MasterSecret::random().unwrap());
+        let mut world = site();
+        let secret = MasterSecret::random().unwrap();
         world.settings.stock = Some(stock_master_of(&secret));
         world.change_app("shop", |shop| shop.groups = vec!["staff".to_owned()]);
         make_apis(&mut world);
@@ -63,7 +64,8 @@ impl Kim {
             .server_share()
             .encode(Encoding::Milagro)
             .to_vec();
-        let (code, login) = (world.invite("kim"), world.login());
+        let code = world.invite("kim");
+        let login = world.login();
         let token = login.stock_confirm("kim", &code).unwrap();
         let registered = login.stock_register("kim", &token, public_key.clone(), "app");
         drop(login);
@@ -156,7 +158,8 @@ impl Kim {
     pub(super) fn stock_signature(&self, pin: u32, time: u32) -> Signature {
         let signed = self.stock_device(pin).one_pass(time, &[7; 32]).unwrap();
         let [u, v] = [signed.u, signed.v].map(|point| hex::encode(point.encode(Encoding::Milagro)));
-        let (id, key) = (self.stock.mpin_id, hex::encode(&self.stock.public_key));
+        let id = self.stock.mpin_id;
+        let key = hex::encode(&self.stock.public_key);
         let sent =
             json!({ "mpinId": id, "publicKey": key, "hash": "07".repeat(32), "u": u, "v": v });
         serde_json::from_value(sent).unwrap()
@@ -173,7 +176,8 @@ impl Kim {
     }
 
     pub(super) fn stock_ticket(&self, world: &World, pin: u32) -> Result<Hash> {
-        let (login, device) = (world.login(), self.stock_device(pin));
+        let login = world.login();
+        let device = self.stock_device(pin);
         let pass = device.begin().unwrap();
         let y = login.stock_pass1(
             self.stock.clone(),
@@ -283,7 +287,8 @@ mod slow {
                 }
             }),
             ("a D-TA lists the device", |world, kim| {
-                let (login, settings) = (world.login(), &world.settings);
+                let login = world.login();
+                let settings = &world.settings;
                 let masters = [&settings.master, settings.stock.as_ref().unwrap()];
                 for (master, device) in masters
                     .into_iter()

@@ -36,7 +36,8 @@ fn enabling_a_user_revives_no_token() {
 #[test]
 fn a_list_blocks_while_it_names_and_is_never_passed_on() {
     let world = World::new();
-    let (phone, master) = (world.enrol(&world.invite("alice")), &world.settings.master);
+    let phone = world.enrol(&world.invite("alice"));
+    let master = &world.settings.master;
     let token = world.token(&world.sign_in(&phone)).unwrap();
     let list = |named: &[_], listing| {
         world
@@ -91,9 +92,11 @@ fn who_added_whom_is_followed_through_a_removed_device() {
 #[test]
 fn cleaning_revokes_a_late_enrolment_by_an_early_invitation_and_moves_the_page() {
     let world = World::new();
-    let (seen, from) = (world.invite("ann"), world.now.get());
+    let seen = world.invite("ann");
+    let from = world.now.get();
     world.wait(2);
-    let (thief, later) = (world.enrol(&seen), world.enrol(&world.invite("bob")));
+    let thief = world.enrol(&seen);
+    let later = world.enrol(&world.invite("bob"));
     let pages = [(); 2].map(|()| {
         world.login().clean(from, from + 1, false).unwrap();
         world.login().page()
@@ -116,9 +119,12 @@ fn cleaning_revokes_a_late_enrolment_by_an_early_invitation_and_moves_the_page()
 fn a_stock_enrolment_only_moves_forward_and_ends_with_its_invitation() {
     for end in ["itself", "invite", "revoke", "clean"] {
         let world = World::new();
-        let (code, from, key) = (world.invite("ann"), world.now.get(), vec![1; 128]);
+        let code = world.invite("ann");
+        let from = world.now.get();
+        let key = vec![1; 128];
         world.wait(2);
-        let (login, app) = (world.login(), &world.settings.apps[0]);
+        let login = world.login();
+        let app = &world.settings.apps[0];
         let token = login.stock_confirm("ann", &code).unwrap();
         let mpin_id = login
             .stock_register("ann", &token, key.clone(), "")

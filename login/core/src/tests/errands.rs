@@ -44,7 +44,9 @@ fn push(world: &World, text: &str) -> Result<String> {
 
 #[test]
 fn only_the_screen_that_asked_gets_in_and_only_with_the_phones_digits() {
-    let ((world, phone), screen, stranger) = (bank(), new_browser(), new_browser());
+    let (world, phone) = bank();
+    let screen = new_browser();
+    let stranger = new_browser();
     let [asked, strangers] =
         [&screen, &stranger].map(|browser| request(&world, browser, &[]).unwrap());
     let new_code = || {
@@ -62,7 +64,8 @@ fn only_the_screen_that_asked_gets_in_and_only_with_the_phones_digits() {
     };
     let confirm =
         |code: &Secret, digits: &Secret| world.login().confirm(&asked, &screen, code, digits);
-    let (code, guess) = (new_code().unwrap(), Secret("guess".to_owned()));
+    let code = new_code().unwrap();
+    let guess = Secret("guess".to_owned());
 
     refused(confirm(&code, &guess), Refusal::NotApproved);
     refused(approve(&Secret::short(), WRONG), Refusal::UnknownPhoneCode);
@@ -84,7 +87,8 @@ fn only_the_screen_that_asked_gets_in_and_only_with_the_phones_digits() {
         refused(confirm(&code, last), Refusal::UnknownPhoneCode);
     }
 
-    let (code, sessions) = (new_code().unwrap(), world.count("session"));
+    let code = new_code().unwrap();
+    let sessions = world.count("session");
     let onward = confirm(&code, &approve(&code, RIGHT).unwrap()).unwrap();
     assert!(
         world
@@ -209,7 +213,8 @@ fn only_the_devices_signature_of_the_pushed_text_finishes_a_request_and_only_onc
     world.settings.apps[0].may_sign = false;
     says(push(&world, "Pay"), "may_sign");
     for (name, value) in [("prompt", "none login"), ("max_age", "soon")] {
-        let (shop, asked) = (&world.settings.apps[0], form(&[(name, value)]));
+        let shop = &world.settings.apps[0];
+        let asked = form(&[(name, value)]);
         says(world.login().push(shop, &asked), name);
     }
 }

@@ -36,8 +36,10 @@ fn invitation_by_the_shop(world: &World) -> Secret {
 #[test]
 fn a_device_is_recognised_only_for_its_own_user_and_under_a_current_key() {
     let mut world = site();
-    let (phone, other) = (world.person("kim", &[]), world.user("ann").id);
-    let (device, kim) = (phone.name.id(), phone.name.user());
+    let phone = world.person("kim", &[]);
+    let other = world.user("ann").id;
+    let device = phone.name.id();
+    let kim = phone.name.user();
     let check = |user| {
         world
             .login()
@@ -66,7 +68,9 @@ fn a_device_is_recognised_only_for_its_own_user_and_under_a_current_key() {
 fn a_flow_that_is_off_is_refused_without_a_lock_too() {
     let world = site();
     let phone = world.person("kim", &[]);
-    let (login, device, kim) = (world.login(), phone.name.id(), phone.name.user());
+    let login = world.login();
+    let device = phone.name.id();
+    let kim = phone.name.user();
     let check = |id| login.check_entry(device, kim, app(id, &world), Flow::Password);
     check("shop").unwrap();
     refused(check("console"), Refusal::NoPasswords);
@@ -90,11 +94,9 @@ fn a_list_that_names_a_device_bars_it_two_moves_later() {
 #[test]
 fn an_invitation_and_its_claim_hold_only_for_its_user_while_enabled_and_in_time() {
     let world = site();
-    let (code, kim, ann) = (
-        world.invite("kim"),
-        world.user("kim").id,
-        world.user("ann").id,
-    );
+    let code = world.invite("kim");
+    let kim = world.user("kim").id;
+    let ann = world.user("ann").id;
     let login = world.login();
     let Open { code: row, .. } = login.open_code(&code, Use::Enrol).unwrap();
     refused(
@@ -123,7 +125,8 @@ fn a_devices_code_holds_only_while_that_device_is_active_and_its_key_current() {
     let mut world = site();
     let phone = world.person("kim", &[]);
     let made = world.type_pin(&phone, RIGHT, Purpose::AddDevice).unwrap();
-    let (code, login) = (made.accepted.code.unwrap(), world.login());
+    let code = made.accepted.code.unwrap();
+    let login = world.login();
     let row = login.store.device(phone.name.id()).unwrap().unwrap();
     for state in [State::Locked, State::Active] {
         let device = Device {
@@ -144,7 +147,8 @@ fn a_devices_code_holds_only_while_that_device_is_active_and_its_key_current() {
 fn a_members_invitation_holds_only_under_the_help_desk_that_made_it() {
     let mut world = site();
     let token = world.console_token(&world.sign_in(&world.person("hedy", &["desk"])));
-    let (kim, order) = (world.user("kim").id, Change::Invite { by_mail: false });
+    let kim = world.user("kim").id;
+    let order = Change::Invite { by_mail: false };
     let invite = || world.login().change_for(world.badge(&token), kim, &order);
     invite().unwrap();
     let code = code_in(&invite().unwrap().unwrap().url);
@@ -180,7 +184,8 @@ fn a_code_works_once_and_for_a_minute_and_its_second_use_ends_its_tokens() {
 #[test]
 fn a_new_pin_ends_the_old_cookie_a_new_address_the_invitations_and_a_revocation_the_permits() {
     let world = site();
-    let (phone, login) = (world.person("kim", &[]), world.login());
+    let phone = world.person("kim", &[]);
+    let login = world.login();
     let old = world.sign_in(&phone);
     world.sign_in_at(&mut old.clone(), &phone).unwrap();
     assert_eq!(world.silent_code(&old, "shop", "openid"), None);
@@ -239,7 +244,8 @@ fn what_an_application_may_no_longer_have_does_not_come_back_with_its_right() {
 #[test]
 fn an_answer_for_one_flow_buys_nothing_of_another() {
     let world = site();
-    let (phone, login) = (world.person("kim", &[]), world.login());
+    let phone = world.person("kim", &[]);
+    let login = world.login();
     let password_by = |flow| {
         login.as_user(phone.name.user(), |locked| {
             let admitted = locked.admit(phone.name.id(), app("shop", &world), flow)?;
@@ -285,7 +291,8 @@ fn a_change_that_takes_no_right_away_ends_nothing() {
     let mut world = site();
     let token = world.console_token(&world.sign_in(&world.person("hedy", &["desk"])));
     let phone = world.person("kim", &[]);
-    let (kim, order) = (phone.name.user(), Change::Invite { by_mail: false });
+    let kim = phone.name.user();
+    let order = Change::Invite { by_mail: false };
     let invited = world.login().change_for(world.badge(&token), kim, &order);
     let tokens = world.tokens(&world.sign_in(&phone), "shop", "openid");
     let password = world.password(&phone, "shop").unwrap();

@@ -156,7 +156,8 @@ fn only_what_was_revoked_here_is_owed_again() {
     let world = World::new();
     let [lost, listed, replaced] =
         ["ann", "bob", "eve"].map(|name| world.enrol(&world.invite(name)).name.id());
-    let (login, master) = (world.login(), &world.settings.master);
+    let login = world.login();
+    let master = &world.settings.master;
     login.revoke(&world.user("ann"), &[], Ending::Lost).unwrap();
     login
         .revoke(&world.user("eve"), &[], Ending::Replaced)
@@ -179,7 +180,8 @@ fn only_what_was_revoked_here_is_owed_again() {
 #[test]
 fn an_invitation_knows_its_second_attempt() {
     let world = World::new();
-    let (code, user) = (world.invite("ann"), world.user("ann").id);
+    let code = world.invite("ann");
+    let user = world.user("ann").id;
     let attempts = [(); 2].map(|()| {
         let device = DeviceName::new(user, vec![4; 65]);
         world

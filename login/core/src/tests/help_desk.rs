@@ -51,7 +51,8 @@ impl Member {
 #[test]
 fn the_device_names_the_member_who_invited_it() {
     let world = site();
-    let (hedy, kim) = (Member::of(&world), world.user("kim").id);
+    let hedy = Member::of(&world);
+    let kim = world.user("kim").id;
     world.enrol(&hedy.invite(&world, kim).unwrap());
     let maker = world.login().devices(kim).unwrap().remove(0).added_by;
     assert_eq!(maker.for_people(), "console hedy");
@@ -83,7 +84,8 @@ fn an_invitation_ends_with_its_makers_right_and_does_not_come_back() {
     ];
     for (at, lose) in losses.into_iter().enumerate() {
         let world = site();
-        let (hedy, kim) = (Member::of(&world), world.user("kim").id);
+        let hedy = Member::of(&world);
+        let kim = world.user("kim").id;
         let code = hedy.invite(&world, kim).unwrap();
         // Its device has its shares already, and lacks only the first login.
         let phone = world.claim(&code).unwrap();
@@ -113,13 +115,12 @@ fn a_reload_that_takes_the_help_desks_right_ends_its_invitations_for_good() {
     ];
     for change in changes {
         let mut world = site();
-        let (hedy, kim) = (Member::of(&world), world.user("kim").id);
+        let hedy = Member::of(&world);
+        let kim = world.user("kim").id;
         world.put_into(kim, &["staff"]);
         let code = hedy.invite(&world, kim).unwrap();
-        let (apps, desk) = (
-            world.settings.apps.clone(),
-            world.settings.help_desk.clone(),
-        );
+        let apps = world.settings.apps.clone();
+        let desk = world.settings.help_desk.clone();
         world.login().follow_help_desk(desk.as_ref()).unwrap();
         world.login().invited(&code).unwrap();
         change(&mut world.settings);

@@ -56,7 +56,8 @@ fn a_plan_for_empty_tables_does_not_read_all_invitations_for_each_batch() {
 
 #[test]
 fn it_does_what_its_dry_run_said_and_nothing_after_a_mistake() {
-    let (world, mut list) = (World::new(), people(450));
+    let world = World::new();
+    let mut list = people(450);
     let gone = world.user("gone");
     says(world.login().changes_by(of(&list)), "would disable 1 of 1");
     world.login().add(&list[0]).unwrap();
@@ -113,7 +114,8 @@ fn a_killed_one_is_dropped_or_finished_by_another_verifier_once_its_lease_is_ove
 
 #[test]
 fn invitations_that_never_reached_the_operator_are_made_again() {
-    let (world, list) = (World::new(), people(3));
+    let world = World::new();
+    let list = people(3);
     let login = world.login();
     let lease = login.begin_import("one").unwrap();
     let (_, unseen) = login.import(&lease, of(&list), PRINTED).unwrap();
@@ -292,7 +294,8 @@ fn a_bad_entry_leaves_its_user_as_they_were_and_keeps_no_leaver_in() {
     load(&world, &whole).unwrap();
     let both = || ["ann", "ben"].map(|name| world.login().named(name).unwrap());
     let before = both();
-    let (ann, ben) = ("a,ann,ann@x,1,Ann,y", "a,ben,ben@x,,Ben,y");
+    let ann = "a,ann,ann@x,1,Ann,y";
+    let ben = "a,ben,ben@x,,Ben,y";
     for (entries, why) in [
         (format!("{ann} b,ben,nothing,,Ben,y"), "not a mail address"),
         (format!("{ann} b,,ben@x,,Ben,y"), "is empty"),
@@ -364,7 +367,8 @@ fn a_group_is_the_same_with_its_accent_apart_and_a_person_may_have_a_thousand() 
 
 #[test]
 fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_site_uses() {
-    let (mut world, mut list) = (World::new(), people(2));
+    let mut world = World::new();
+    let mut list = people(2);
     let mut groups_after = |world: &World, listed: [&[&str]; 2]| {
         for (person, groups) in list.iter_mut().zip(listed) {
             person.groups = Some(groups.iter().map(|group| (*group).to_owned()).collect());
@@ -397,7 +401,8 @@ fn the_spellings_of_a_distinguished_name_are_one_group_in_the_spelling_that_the_
     );
 
     // A setting renames nobody's group. Where users have several spellings, the settings say which stay.
-    let (lower, upper) = ("cn=staff,dc=a".to_owned(), "CN=STAFF,DC=A".to_owned());
+    let lower = "cn=staff,dc=a".to_owned();
+    let upper = "CN=STAFF,DC=A".to_owned();
     world.settings.apps[0].groups = vec![lower.clone()];
     assert_eq!(
         groups_after(&world, [&["cn=Staff,dc=a"], &[&lower]]).0,

@@ -25,10 +25,8 @@ fn an_invitation_survives_a_lost_reply_and_enrols_one_device() {
 #[test]
 fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
     let world = World::new();
-    let (phone, bob) = (
-        world.enrol(&world.invite("alice")),
-        world.enrol(&world.invite("bob")),
-    );
+    let phone = world.enrol(&world.invite("alice"));
+    let bob = world.enrol(&world.invite("bob"));
     let code = |purpose| {
         world
             .type_pin(&phone, RIGHT, purpose)
@@ -58,13 +56,11 @@ fn a_code_for_another_device_lasts_five_minutes_and_ends_with_its_maker() {
         [1, 0]
     );
 
-    let (open, remove) = (
-        code(Purpose::AddDevice),
-        Purpose::Remove {
-            devices: vec![phone.name.id()],
-            lost: false,
-        },
-    );
+    let open = code(Purpose::AddDevice);
+    let remove = Purpose::Remove {
+        devices: vec![phone.name.id()],
+        lost: false,
+    };
     refused(
         world.type_pin(&bob, RIGHT, remove.clone()),
         Refusal::Malformed,

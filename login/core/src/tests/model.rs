@@ -116,7 +116,8 @@ impl Model {
     }
 
     pub(super) fn may_enter(&self, user: usize, app: usize) -> bool {
-        let (wanted, own) = (&self.apps[app], &self.users[user].groups);
+        let wanted = &self.apps[app];
+        let own = &self.users[user].groups;
         wanted.is_empty() || wanted.iter().any(|group| own.contains(group))
     }
 

@@ -102,10 +102,8 @@ fn a_list_that_names_a_device_before_its_move_signs_its_successor_out() {
     let (phone, next) = moved(&mut world);
     let token = world.token(&world.sign_in(&next)).unwrap();
     let heed = |named: &[_]| {
-        let (master, listing) = (
-            &world.settings.previous.as_ref().unwrap().master,
-            Listing::Whole(world.now.get() + 1),
-        );
+        let master = &world.settings.previous.as_ref().unwrap().master;
+        let listing = Listing::Whole(world.now.get() + 1);
         world
             .login()
             .heed_list(master, "one", named, listing)
@@ -162,7 +160,8 @@ fn removing_a_device_by_its_identity_before_its_moves_removes_what_it_has_become
     world.sign_in(&third);
 
     let old = [first.name.id().to_string()];
-    let (login, ann) = (world.login(), world.user("ann"));
+    let login = world.login();
+    let ann = world.user("ann");
     login.revoke(&ann, &old, Ending::Replaced).unwrap();
     refused(world.type_pin(&third, RIGHT, SIGN_IN), Refusal::Removed);
 }

@@ -25,7 +25,8 @@ impl World {
 }
 
 fn cause(login: &Login<'_>, what: What, phone: &Phone, app: Option<&str>) {
-    let (user, device) = (phone.name.user(), Some(phone.name.id()));
+    let user = phone.name.user();
+    let device = Some(phone.name.id());
     login.note_routine(what, user, device, app).unwrap();
 }
 
@@ -113,7 +114,8 @@ fn a_flood_from_many_addresses_is_bounded_and_counted_and_hides_no_other_device(
 #[test]
 fn events_are_filtered_by_user_kind_application_and_time() {
     let world = super::site::site();
-    let (kim, began) = (world.person("kim", &[]), world.now.get());
+    let kim = world.person("kim", &[]);
+    let began = world.now.get();
     let browser = world.sign_in(&kim);
     world.person("ann", &[]);
     for id in ["shop", "wiki", "shop"] {
@@ -121,7 +123,8 @@ fn events_are_filtered_by_user_kind_application_and_time() {
         world.wait(1);
     }
     let times = |user, what: &str, client: Option<&str>, until, skip| {
-        let (what, client) = (Some(what.to_owned()), client.map(str::to_owned));
+        let what = Some(what.to_owned());
+        let client = client.map(str::to_owned);
         let found = world.login().events_by(
             user,
             &crate::EventFilter {

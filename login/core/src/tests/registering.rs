@@ -59,7 +59,8 @@ impl World {
 
 #[test]
 fn a_reload_brings_only_the_keys_that_have_changed_in_the_file() {
-    let (world, tables) = (World::new(), [app("shop", &[]), app("wiki", &[])]);
+    let world = World::new();
+    let tables = [app("shop", &[]), app("wiki", &[])];
     let [mut one, mut two] = [(); 2].map(|()| world.start_with(&tables));
     world.reload(&mut one, &[app("shop", &["staff"])], false);
     assert_eq!(world.reload(&mut two, &tables, false), "shop:staff");
@@ -84,7 +85,8 @@ fn two_changes_that_make_a_mistake_together_are_refused() {
     };
     let world = World::new();
     let [mut one, mut two] = [(); 2].map(|()| world.start_with(std::slice::from_ref(&private)));
-    let (mut signing, mut enrolling) = (private.clone(), private);
+    let mut signing = private.clone();
+    let mut enrolling = private;
     (signing.may_sign, enrolling.may_enrol) = (true, true);
     world.reload(&mut one, &[signing], false);
     let change = AppChange::Reload {
@@ -96,7 +98,8 @@ fn two_changes_that_make_a_mistake_together_are_refused() {
 
 #[test]
 fn a_copied_file_and_a_new_disk_undo_no_command() {
-    let (world, tables) = (World::on_postgres(), [app("shop", &[]), app("old", &[])]);
+    let world = World::on_postgres();
+    let tables = [app("shop", &[]), app("old", &[])];
     let mut one = world.start_with(&tables);
     world.command(&mut one, None, Some(app("wiki", &[])));
     world.command(&mut one, Some(app("old", &[])), None);
@@ -120,8 +123,10 @@ fn a_table_that_is_edited_on_a_new_disk_brings_back_no_secret_and_no_application
         secret_sha256: Some(crate::random()),
         ..app("shop", groups)
     };
-    let (world, tables) = (World::on_postgres(), [with_secret(&[]), app("old", &[])]);
-    let (mut one, changed) = (world.start_with(&tables), with_secret(&["staff"]));
+    let world = World::on_postgres();
+    let tables = [with_secret(&[]), app("old", &[])];
+    let mut one = world.start_with(&tables);
+    let changed = with_secret(&["staff"]);
     world.command(&mut one, Some(tables[0].clone()), Some(changed.clone()));
     world.command(&mut one, Some(tables[1].clone()), None);
     let mut edited = tables.map(|app| App {
@@ -143,8 +148,10 @@ fn a_table_that_is_edited_on_a_new_disk_brings_back_no_secret_and_no_application
 
 #[test]
 fn a_start_takes_only_what_has_changed_while_the_verifier_was_stopped() {
-    let (world, tables) = (World::new(), [app("shop", &[])]);
-    let (mut other, stopped) = (world.start_with(&tables), world.start_with(&tables));
+    let world = World::new();
+    let tables = [app("shop", &[])];
+    let mut other = world.start_with(&tables);
+    let stopped = world.start_with(&tables);
     world.login().remember_apps(&stopped).unwrap();
     world.reload(&mut other, &[], false);
     assert_eq!(world.sync(&mut world.start_with(&tables), AGREED), "");
@@ -166,13 +173,15 @@ fn a_start_takes_only_what_has_changed_while_the_verifier_was_stopped() {
 
 #[test]
 fn a_writer_of_the_database_adds_no_redirect_and_brings_no_older_set_back() {
-    let (world, tables) = (World::new(), [app("shop", &[])]);
+    let world = World::new();
+    let tables = [app("shop", &[])];
     let mut known = world.start_with(&tables);
     let row = |column| {
         let sql = format!("SELECT {column} FROM site WHERE name = 'applications'");
         world.sql(&sql, &[]).unwrap().remove(0)
     };
-    let (older, mut lagging) = ([row("content"), row("mac")], known.clone());
+    let older = [row("content"), row("mac")];
+    let mut lagging = known.clone();
     let put_back = || {
         let sql = "UPDATE site SET content = ?1, mac = ?2 WHERE name = 'applications'";
         world.sql(sql, &older).unwrap();
@@ -190,10 +199,8 @@ fn a_writer_of_the_database_adds_no_redirect_and_brings_no_older_set_back() {
     assert_eq!(world.sync(&mut known, AppChange::None), "");
     assert_eq!(world.sync(&mut lagging, AppChange::None), "");
 
-    let (file, evil) = (
-        world.path("login.applications"),
-        r#""apps":[{"id":"evil","public":true}]"#,
-    );
+    let file = world.path("login.applications");
+    let evil = r#""apps":[{"id":"evil","public":true}]"#;
     let forged = std::fs::read_to_string(&file)
         .unwrap()
         .replace(r#""apps":[]"#, evil);
@@ -285,7 +292,8 @@ change wiki
   groups: ["staff"] -> [] (undoes a change from elsewhere)"#
     );
     let comparison = one.compare(&tables);
-    let (tables, seen) = (&tables[..], comparison.seen);
+    let tables = &tables[..];
+    let seen = comparison.seen;
     world.sync(&mut one, AppChange::ApplyAsSeen { tables, seen });
     assert_eq!(told(&one, tables), "");
     let events = world.last_changes(6);
@@ -308,7 +316,8 @@ fn a_comparison_shows_every_key_that_an_application_can_have() {
         let [name, group, value] = [name, "staff", "yes"].map(str::to_owned);
         vec![ClaimRule { name, group, value }]
     };
-    let (text, list) = (Some("text".to_owned()), vec!["entry".to_owned()]);
+    let text = Some("text".to_owned());
+    let list = vec!["entry".to_owned()];
     let all = App {
         api_scopes: vec!["read".to_owned()],
         default_resource: Some("urn:other".to_owned()),
@@ -354,7 +363,8 @@ fn a_comparison_shows_every_key_that_an_application_can_have() {
 
 #[test]
 fn nothing_is_applied_if_an_application_or_the_file_has_changed_since_the_comparison() {
-    let (world, first) = (World::new(), [with_a_secret("shop")]);
+    let world = World::new();
+    let first = [with_a_secret("shop")];
     let [mut one, mut two] = [(); 2].map(|()| world.start_with(&first));
     let apply = |known: &mut KnownApps, tables: &[App], seen| {
         world
@@ -383,8 +393,10 @@ fn nothing_is_applied_if_an_application_or_the_file_has_changed_since_the_compar
 
 #[test]
 fn neither_a_reload_nor_a_start_brings_back_a_secret_that_a_command_has_replaced() {
-    let (world, leaked) = (World::new(), [with_a_secret("shop")]);
-    let (mut known, renewed) = (world.start_with(&leaked), with_a_secret("shop"));
+    let world = World::new();
+    let leaked = [with_a_secret("shop")];
+    let mut known = world.start_with(&leaked);
+    let renewed = with_a_secret("shop");
     world.command(&mut known, Some(leaked[0].clone()), Some(renewed.clone()));
     // Every file has had the new secret, and then an old file comes back.
     world.sync(&mut known, AGREED);
@@ -410,8 +422,10 @@ fn neither_a_reload_nor_a_start_brings_back_a_secret_that_a_command_has_replaced
 
 #[test]
 fn an_application_that_was_removed_and_added_again_does_not_get_its_first_secret_back() {
-    let (world, leaked) = (World::new(), [with_a_secret("shop")]);
-    let (mut known, renewed) = (world.start_with(&leaked), with_a_secret("shop"));
+    let world = World::new();
+    let leaked = [with_a_secret("shop")];
+    let mut known = world.start_with(&leaked);
+    let renewed = with_a_secret("shop");
     world.command(&mut known, Some(leaked[0].clone()), None);
     world.sync(&mut known, AGREED);
     world.command(&mut known, None, Some(renewed.clone()));
@@ -429,7 +443,8 @@ fn an_application_that_was_removed_and_added_again_does_not_get_its_first_secret
 
 #[test]
 fn an_older_file_is_marked_where_it_undoes_a_command_that_this_machines_file_had() {
-    let (world, older) = (World::new(), [app("shop", &[])]);
+    let world = World::new();
+    let older = [app("shop", &[])];
     let mut known = world.start_with(&older);
     world.command(
         &mut known,
@@ -447,7 +462,8 @@ fn an_older_file_is_marked_where_it_undoes_a_command_that_this_machines_file_had
 
 #[test]
 fn each_way_of_an_operator_leaves_one_event_with_the_old_and_the_new_values() {
-    let (world, open) = (World::new(), app("shop", &[]));
+    let world = World::new();
+    let open = app("shop", &[]);
     let [mut one, mut two] = [(); 2].map(|()| world.start_with(std::slice::from_ref(&open)));
     let listening = App {
         backchannel_logout: Some("https://shop.example/out?key=opens-it".to_owned()),

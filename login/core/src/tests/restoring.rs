@@ -33,7 +33,8 @@ fn however_an_older_database_comes_back_its_invitations_and_sessions_end() {
         } else {
             World::new()
         };
-        let (phone, code) = (world.enrol(&world.invite("alice")), world.invite("bob"));
+        let phone = world.enrol(&world.invite("alice"));
+        let code = world.invite("bob");
         let browser = world.sign_in(&phone);
         let token = world.token(&browser).unwrap();
         let old = if way == "copy by hand" {
@@ -191,7 +192,8 @@ fn a_login_moves_to_postgres_and_back_with_every_row() {
     let phone = world.enrol(&world.invite("Björn"));
     world.add(&phone);
     (0..250).for_each(|number| drop(world.user(&format!("u{number}"))));
-    let (today, device) = (world.login().today(), phone.name.id());
+    let today = world.login().today();
+    let device = phone.name.id();
     world
         .login()
         .keep_permits(today, &[(device, crate::random())])
@@ -237,7 +239,8 @@ fn a_login_moves_to_postgres_and_back_with_every_row() {
 fn version_2_is_upgraded_with_its_sessions_and_permits() {
     let mut world = World::on_sqlite();
     let phone = world.enrol(&world.invite("alice"));
-    let (browser, today) = (world.sign_in(&phone), world.login().today());
+    let browser = world.sign_in(&phone);
+    let today = world.login().today();
     for day in [today, today + 1, today + 3] {
         world
             .login()
@@ -269,27 +272,26 @@ fn version_2_is_upgraded_with_its_sessions_and_permits() {
 #[test]
 fn version_1_is_upgraded_whole_and_only_once_on_trust() {
     let mut world = World::on_sqlite();
-    let (phone, code) = (world.enrol(&world.invite("alice")), Secret("0".repeat(43)));
-    let (user, device, master) = (phone.name.user(), phone.name.id(), world.settings.master.id);
-    let (key, now, end) = (&world.settings.key, world.now.get(), world.now.get() + DAY);
-    let (invitation, cookie) = (
-        key.tag(Label::OfVersion1("invitation"), &["enrol", &code.0]),
-        key.tag(Label::OfVersion1("session"), &["cookie"]),
-    );
+    let phone = world.enrol(&world.invite("alice"));
+    let code = Secret("0".repeat(43));
+    let user = phone.name.user();
+    let device = phone.name.id();
+    let master = world.settings.master.id;
+    let key = &world.settings.key;
+    let now = world.now.get();
+    let end = world.now.get() + DAY;
+    let invitation = key.tag(Label::OfVersion1("invitation"), &["enrol", &code.0]);
+    let cookie = key.tag(Label::OfVersion1("session"), &["cookie"]);
     let bond = key.tag(
         Label::OfVersion1("bond"),
         &[&invitation, &user.to_string(), &end.to_string()],
     );
     let session =
         serde_json::json!({ "id": user, "user": user, "device": device, "auth_time": now });
-    let (token, terms) = (
-        key.tag(Label::OfVersion1("token"), &["token"]),
-        serde_json::json!({ "client": "shop", "redirect": "", "scopes": [] }),
-    );
-    let (grant, session) = (
-        key.pack(Label::OfVersion1(&token), &(terms, &session), end),
-        key.pack(Label::OfVersion1(&cookie), &session, end),
-    );
+    let token = key.tag(Label::OfVersion1("token"), &["token"]);
+    let terms = serde_json::json!({ "client": "shop", "redirect": "", "scopes": [] });
+    let grant = key.pack(Label::OfVersion1(&token), &(terms, &session), end);
+    let session = key.pack(Label::OfVersion1(&cookie), &session, end);
     let version_1 = |world: &mut World, groups: &str| {
         world.store = None;
         fs::remove_file(world.path("login.db")).unwrap();

@@ -756,10 +756,8 @@ fn a_primary_group_counts_and_one_that_the_file_lacks_is_named() {
 #[test]
 fn a_primary_group_is_left_out_if_it_is_in_doubt_or_would_replace_the_groups_given_by_hand() {
     let group = |dn| format!("dn: {dn}\nobjectClass: posixGroup\ngidNumber: 500\n\n");
-    let (ann, other) = (
-        "dn: uid=ann,dc=a\nuid: ann\ngidNumber: 500\n\n",
-        "dn: cn=c,dc=a\nmemberUid: cy\n",
-    );
+    let ann = "dn: uid=ann,dc=a\nuid: ann\ngidNumber: 500\n\n";
+    let other = "dn: cn=c,dc=a\nmemberUid: cy\n";
     for list in [
         format!("{ann}{}", group("cn=a,dc=a")),
         format!("{ann}{}{}{other}", group("cn=a,dc=a"), group("cn=b,dc=a")),

@@ -106,10 +106,8 @@ fn a_scope_lasts_while_its_api_and_its_rule_allow_it() {
     for (row, (change, of_the_person, of_the_service, role)) in rows.into_iter().enumerate() {
         let (mut world, browser) = with_scopes();
         let asked = [("scope", "write purge read unknown"), ("resource", WIKI)];
-        let (person, service) = (
-            log_in(&world, &browser, &asked).unwrap(),
-            world.login().serve("shop", &asked).unwrap(),
-        );
+        let person = log_in(&world, &browser, &asked).unwrap();
+        let service = world.login().serve("shop", &asked).unwrap();
         change(&mut world);
         let told = |tokens: &Value| {
             world
@@ -388,10 +386,8 @@ fn every_setting_that_names_a_group_or_an_api_warns_of_one_that_does_not_exist()
     );
     world.change_app("wiki", |wiki| wiki.service_groups = names(&["reporting"]));
     assert!(!doubts(&world, Some("wiki")).concat().contains("reporting"));
-    let (rule, meant) = (
-        json!([{ "name": "role", "group": "Staff", "value": "v" }]),
-        "did you mean \"staff\"?",
-    );
+    let rule = json!([{ "name": "role", "group": "Staff", "value": "v" }]);
+    let meant = "did you mean \"staff\"?";
     let before = json!(app("shop", &world));
     for (key, value, end) in [
         ("groups", json!(["Staff"]), meant),

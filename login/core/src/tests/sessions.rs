@@ -9,10 +9,8 @@ use crate::{DAY, HOUR, MINUTE, Refusal};
 #[test]
 fn a_person_sees_each_kind_of_session_and_ends_only_their_own() {
     let world = site();
-    let (phone, stranger) = (
-        world.person("kim", &[]),
-        world.sign_in(&world.person("ann", &[])),
-    );
+    let phone = world.person("kim", &[]);
+    let stranger = world.sign_in(&world.person("ann", &[]));
     let login = || world.login();
     let enrolment = login().sessions(phone.name.user()).unwrap().remove(0);
     login()
@@ -118,10 +116,8 @@ fn a_terminal_can_be_ended_before_it_has_fetched_its_tokens() {
     let world = site();
     let phone = world.person("kim", &[]);
     world.wait(1);
-    let (code, login) = (
-        world.approve_a_terminal(&phone, "shop", "").unwrap(),
-        world.login(),
-    );
+    let code = world.approve_a_terminal(&phone, "shop", "").unwrap();
+    let login = world.login();
     let listed = login.sessions(phone.name.user()).unwrap().remove(0);
     login
         .end_one_session(phone.name.user(), &listed.id)

@@ -12,7 +12,8 @@ const AT_ONCE: usize = 12;
 
 /// How many succeed.
 fn race<T: Send>(work: impl Fn(usize) -> Result<T> + Sync) -> usize {
-    let (start, work) = (&Barrier::new(AT_ONCE), &work);
+    let start = &Barrier::new(AT_ONCE);
+    let work = &work;
     std::thread::scope(|threads| {
         let runner = |number| {
             threads.spawn(move || {
@@ -32,7 +33,8 @@ fn race<T: Send>(work: impl Fn(usize) -> Result<T> + Sync) -> usize {
 #[test]
 fn what_works_once_works_once_among_many_at_a_time() {
     let world = World::new();
-    let (phone, app) = (world.enrol(&world.invite("alice")), &world.settings.apps[0]);
+    let phone = world.enrol(&world.invite("alice"));
+    let app = &world.settings.apps[0];
     let answer = world.answer(&phone, RIGHT, SIGN_IN).unwrap();
     assert_eq!(race(|_| world.finish(&answer)), 1);
 
@@ -91,7 +93,8 @@ fn a_database_that_cannot_hold_every_name_is_refused() {
 #[test]
 fn a_stock_login_in_the_database_does_not_name_its_device() {
     let world = World::new();
-    let (login, public_key) = (world.login(), vec![1; 128]);
+    let login = world.login();
+    let public_key = vec![1; 128];
     let token = login.stock_confirm("ann", &world.invite("ann")).unwrap();
     let made = login.stock_register("ann", &token, public_key.clone(), "");
     let mpin_id = made.unwrap().mpin_id;
@@ -114,11 +117,10 @@ fn a_new_era_ends_challenges_and_codes_and_nothing_else() {
     let world = World::on_postgres();
     let phone = world.enrol(&world.invite("alice"));
     let browser = world.sign_in(&phone);
-    let (token, code): (_, Form) = (
-        world.token(&browser).unwrap(),
-        world.code(&browser).unwrap(),
-    );
-    let (answer, earlier) = (world.answer(&phone, RIGHT, SIGN_IN).unwrap(), world.login());
+    let token = world.token(&browser).unwrap();
+    let code: Form = world.code(&browser).unwrap();
+    let answer = world.answer(&phone, RIGHT, SIGN_IN).unwrap();
+    let earlier = world.login();
     world.change("UPDATE meta SET era = DEFAULT");
     refused(earlier.sign_out(&browser), Refusal::Unavailable);
     refused(world.finish(&answer), Refusal::Expired);
@@ -134,7 +136,8 @@ fn a_new_era_ends_challenges_and_codes_and_nothing_else() {
 fn of_the_verifiers_that_see_an_older_copy_only_the_first_ends_the_sessions() {
     let world = World::on_postgres();
     let phone = world.enrol(&world.invite("alice"));
-    let (browser, old) = (world.sign_in(&phone), world.dump());
+    let browser = world.sign_in(&phone);
+    let old = world.dump();
     let (other, _directory) = world.second_verifier();
     let check = |database: &Database| database.check(&world.settings).unwrap();
     assert!(!check(world.database()));
@@ -216,9 +219,11 @@ fn postgres_of_version_3_is_upgraded_and_stays_open_to_its_verifiers() {
 #[test]
 fn a_list_from_before_a_block_does_not_lift_it() {
     let world = World::on_postgres();
-    let (phone, now) = (world.enrol(&world.invite("alice")), world.now.get());
+    let phone = world.enrol(&world.invite("alice"));
+    let now = world.now.get();
     let heed = |named: &[_], asked_at| {
-        let (login, listing) = (world.login(), Listing::Whole(asked_at));
+        let login = world.login();
+        let listing = Listing::Whole(asked_at);
         login
             .heed_list(&world.settings.master, "one", named, listing)
             .unwrap();

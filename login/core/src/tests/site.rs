@@ -257,7 +257,8 @@ impl World {
 
     /// A browser to which the application has sent a text, and the purpose that signs it.
     pub(super) fn to_sign(&self, phone: &Phone, app: &str) -> Result<(Browser, Purpose)> {
-        let (browser, details) = (new_browser(), json!([{ "type": "sign", "text": "Pay" }]));
+        let browser = new_browser();
+        let details = json!([{ "type": "sign", "text": "Pay" }]);
         let pushed = request_form(
             app,
             &[

@@ -128,7 +128,8 @@ fn the_device_grant_is_apart_from_the_phones_flow_and_has_its_own_room() {
 fn a_terminal_gets_a_token_for_an_api_that_its_application_may_call() {
     let mut world = site();
     make_apis(&mut world);
-    let (phone, shop) = (world.person("kim", &[]), app("shop", &world));
+    let phone = world.person("kim", &[]);
+    let shop = app("shop", &world);
     let ask = |resource: &str| {
         world
             .login()
@@ -178,7 +179,8 @@ fn an_api_can_tell_a_terminals_token_and_taking_the_grant_away_ends_it_for_good(
 fn a_terminal_gets_what_the_page_has_shown_and_nothing_that_its_application_gains_later() {
     let mut world = site();
     make_apis(&mut world);
-    let (wiki, stock) = (resource_of("wiki"), resource_of("stock"));
+    let wiki = resource_of("wiki");
+    let stock = resource_of("stock");
     world.change_app("wiki", |app| app.name = Some("The wiki".to_owned()));
     world.change_app("console", |app| app.resource = Some(stock.clone()));
     world.change_app("wiki", |app| app.refresh_tokens = false);
@@ -279,7 +281,8 @@ fn site_with_a_closed_api() -> (World, [Phone; 2]) {
 #[test]
 fn somebody_whom_the_api_of_a_screen_would_refuse_is_refused_before_the_pin() {
     let (world, [outsider, member]) = site_with_a_closed_api();
-    let (shop, wiki) = (app("shop", &world), resource_of("wiki"));
+    let shop = app("shop", &world);
+    let wiki = resource_of("wiki");
     let poll = |own: &str, resource: &str| {
         let fields = [
             ("grant_type", GRANT_TYPE),

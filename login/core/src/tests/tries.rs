@@ -116,10 +116,8 @@ fn ten_wrong_pins_in_thirty_days_lock_whatever_succeeded_between() {
 #[test]
 fn whoever_knows_an_mpin_id_and_its_public_key_locks_nobody_out() {
     let (world, mut phone) = alice();
-    let (honest, slip) = (
-        world.answer(&phone, RIGHT, SIGN_IN).unwrap(),
-        world.answer(&phone, 1, SIGN_IN).unwrap(),
-    );
+    let honest = world.answer(&phone, RIGHT, SIGN_IN).unwrap();
+    let slip = world.answer(&phone, 1, SIGN_IN).unwrap();
     refused(world.finish(&slip), Refusal::WrongPin { left: 2 });
     phone.key = new_key();
     for _ in 0..5 {
@@ -144,7 +142,8 @@ fn neither_midnight_nor_a_late_answer_costs_a_try() {
 #[test]
 fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
     let (mut world, phone) = alice();
-    let (victim, thief) = (world.user("alice").id, world.enrol(&world.invite("thief")));
+    let victim = world.user("alice").id;
+    let thief = world.enrol(&world.invite("thief"));
     // The server share reveals the PIN of a stolen token, but the thief still lacks the device's key.
     let stolen = Phone {
         key: new_key(),
@@ -173,10 +172,8 @@ fn with_the_server_share_and_the_file_no_device_is_planted_or_answered_for() {
     );
 
     // The thief's own invitation, session and device do not become the victim's.
-    let (code, session) = (
-        world.invite("thief"),
-        world.type_pin(&thief, RIGHT, SIGN_IN).unwrap().session,
-    );
+    let code = world.invite("thief");
+    let session = world.type_pin(&thief, RIGHT, SIGN_IN).unwrap().session;
     world.change(&format!(
         "UPDATE invitation SET user = '{victim}'; UPDATE device SET user = '{victim}'"
     ));

@@ -76,10 +76,8 @@ impl World {
     }
 
     fn with(is_shared: bool) -> Self {
-        let (directory, secret) = (
-            tempfile::tempdir().unwrap(),
-            Arc::new(MasterSecret::random().unwrap()),
-        );
+        let directory = tempfile::tempdir().unwrap();
+        let secret = Arc::new(MasterSecret::random().unwrap());
         let origin = || "https://login.example".parse().unwrap();
         let settings = Settings {
             issuer: origin(),
@@ -354,7 +352,8 @@ impl World {
         pin: u32,
         purpose: Purpose,
     ) -> Result<Finish> {
-        let (day, identity) = (self.login().today(), phone.name.identity());
+        let day = self.login().today();
+        let identity = phone.name.identity();
         let permit = Hex(*phone
             .secret
             .time_permit(&PermitPoint::hash(Suite::Ro, Day::new(day), &identity))
@@ -448,7 +447,8 @@ impl World {
         fs::write(self.path("night.db"), bytes).unwrap();
         let before = self.postgres.take();
         self.postgres = before.as_ref().map(|_| empty_database());
-        let (file, now) = (self.path("night.db"), self.now.get());
+        let file = self.path("night.db");
+        let now = self.now.get();
         let restored = Database::restore(self.place(), &file, trust, &self.settings, now);
         if restored.is_err() {
             self.postgres = before;

@@ -122,7 +122,8 @@ impl Portal {
         visitor: &Visitor,
     ) -> Result<Reply, Refusal> {
         let settings = self.settings();
-        let (config, part) = (&settings.config, Part::of(head.uri.path()));
+        let config = &settings.config;
+        let part = Part::of(head.uri.path());
         let proxy = config
             .behind
             .as_ref()
@@ -323,7 +324,8 @@ fn host_of(head: &Parts) -> &str {
 
 /// nginx's `$host` and WordPress's plug-in leave the port out.
 fn is_for(host: &str, own: &Origin) -> bool {
-    let (host, own) = (host.strip_suffix(":443").unwrap_or(host), own.authority());
+    let host = host.strip_suffix(":443").unwrap_or(host);
+    let own = own.authority();
     let without_port = own
         .rsplit_once(':')
         .filter(|_| !own.ends_with(']'))

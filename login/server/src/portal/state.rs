@@ -200,10 +200,8 @@ impl Portal {
     /// Reports a request for the wrong host to the verifier, which records an event.
     pub(super) async fn report_host(&self, host: &str, caller: IpAddr) -> Option<()> {
         let request = Request::post(WRONG_HOST_PATH).header(PEER, caller.to_string());
-        let (settings, request) = (
-            self.settings(),
-            request.body(Bytes::from(host.to_owned())).ok()?,
-        );
+        let settings = self.settings();
+        let request = request.body(Bytes::from(host.to_owned())).ok()?;
         let asking = self.upstream.ask(&settings.config.verifier_socket, request);
         tokio::time::timeout(SITE_WITHIN, asking)
             .await
@@ -213,10 +211,8 @@ impl Portal {
     }
 
     pub(super) async fn ask_for_site(&self) -> Option<Arc<Site>> {
-        let (settings, request) = (
-            self.settings(),
-            Request::get(SITE_PATH).body(Bytes::new()).ok()?,
-        );
+        let settings = self.settings();
+        let request = Request::get(SITE_PATH).body(Bytes::new()).ok()?;
         let asking = self.upstream.ask(&settings.config.verifier_socket, request);
         let reply = tokio::time::timeout(SITE_WITHIN, asking).await.ok()?.ok()?;
         let site: Arc<Site> = Arc::new(serde_json::from_slice(reply.body()).ok()?);

@@ -21,7 +21,9 @@ use super::people::may_use_a_phone;
 use crate::link::{Endpoint, Route};
 
 pub(super) async fn answer(call: &Call, route: &Route) -> Reply {
-    let ((method, _), methods, for_scripts) = (call.route(), route.methods, route.is_for_scripts);
+    let (method, _) = call.route();
+    let methods = route.methods;
+    let for_scripts = route.is_for_scripts;
     let answer = if method == "OPTIONS" && for_scripts {
         // The star does not cover `authorization`.
         let allowed = with(
@@ -64,7 +66,8 @@ pub(super) async fn answer(call: &Call, route: &Route) -> Reply {
 }
 
 async fn serve(call: &Call, endpoint: Endpoint, form: &Form) -> Result<Reply> {
-    let (settings, authorization) = (call.settings(), call.header("authorization"));
+    let settings = call.settings();
+    let authorization = call.header("authorization");
     let answer = match endpoint {
         Endpoint::Keys => json!(settings.id_tokens.published()),
         Endpoint::Token => {

@@ -714,7 +714,8 @@ impl Loaded {
             digest(&format!("{value:?}"))
         }
 
-        let (config, settings) = (&self.config, &self.settings);
+        let config = &self.config;
+        let settings = &self.settings;
         let named = |master: &Master| {
             (
                 master.id.to_string(),

@@ -85,7 +85,8 @@ pub(super) fn note_request(path: &Path, note: base::Hash) -> Result {
         return Ok(());
     }
 
-    let (place, _owner) = (place(&loaded)?, give_back(&loaded.config.state_dir));
+    let place = place(&loaded)?;
+    let _owner = give_back(&loaded.config.state_dir);
     let run = || {
         let (database, _) = Database::open(place, &loaded.settings, now(), Past::SetUp)?;
         Login::new(&database, &loaded.settings, "")?.note_request(note)
@@ -105,7 +106,8 @@ pub fn set_up(path: &Path, joins: bool) -> Result {
     if past(directory, path) == Past::None
         && !Database::files().any(|name| directory.join(name).exists())
     {
-        let (place, _owner) = (place(&loaded)?, give_back(directory));
+        let place = place(&loaded)?;
+        let _owner = give_back(directory);
         let past = if joins { Past::SetUp } else { Past::None };
         let (database, found) =
             Database::open(place, &loaded.settings, now(), past).map_err(explained)?;
@@ -152,7 +154,8 @@ fn with_apps<T>(
     warn: fn(&str),
     work: impl FnOnce(&Database, &Login<'_>, KnownApps) -> login::Result<T>,
 ) -> Result<T> {
-    let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
+    let place = place(loaded)?;
+    let _owner = give_back(&loaded.config.state_dir);
     let operator = format!("uid {}", rustix::process::geteuid().as_raw());
     let origin = origin(Some(&operator), &own_name(loaded));
 
@@ -199,12 +202,14 @@ fn remember(directory: &Path, path: &Path) -> Result {
 }
 
 pub fn begin_anew(loaded: &Loaded) -> Result {
-    let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
+    let place = place(loaded)?;
+    let _owner = give_back(&loaded.config.state_dir);
     Database::begin_anew(place, &loaded.settings).map_err(explained)
 }
 
 pub fn restore(loaded: &Loaded, backup: &Path, trust: Trust) -> Result<Restored> {
-    let (place, _owner) = (place(loaded)?, give_back(&loaded.config.state_dir));
+    let place = place(loaded)?;
+    let _owner = give_back(&loaded.config.state_dir);
     restore_in(place, loaded, backup, trust)
 }
 

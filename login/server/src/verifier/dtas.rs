@@ -136,7 +136,8 @@ impl Context {
         let _only_one = Enrolling::begin(&self.verifier.enrolling, trial.invitation)?;
         let _place = self.place_for_shares(order.device.user())?;
 
-        let (client, identity) = (&self.loaded.client, at_dta(order.device.id()));
+        let client = &self.loaded.client;
+        let identity = at_dta(order.device.id());
         let recipient = RecipientHex::from_bytes(order.recipient.0);
         let device = client::ForDevice {
             proof: match order.proof_v2 {

@@ -49,10 +49,8 @@ impl Context {
     }
 
     async fn post(&self, app: &App, address: &str, token: &Secret) -> Result<(), String> {
-        let (mut agent, url) = (
-            self.loaded.agent.clone(),
-            address.parse().map_err(|_| "the address is no URL")?,
-        );
+        let mut agent = self.loaded.agent.clone();
+        let url = address.parse().map_err(|_| "the address is no URL")?;
         agent.calls_neighbours = app.plain_backchannel;
 
         let posting = agent.post(&url, FORM, format!("logout_token={}", token.0).into());

@@ -181,7 +181,8 @@ impl<'a> Reader<'a> {
             (Err(Stop::Dta(error)), _) if error.is_a_contradiction() => (error.why_unread(), true),
             // Reading goes on, so the cursor does not tell how long proving has failed.
             (Ok(()), Err(error)) if !error.is_a_contradiction() => {
-                let (dta, why) = (self.dta, error.why_unread());
+                let dta = self.dta;
+                let why = error.why_unread();
                 let earlier = lock(&self.context.verifier.unchecked).get(dta).cloned();
                 if earlier.is_none() {
                     tracing::warn!(dta, why, "cannot keep the evidence of a D-TA's audit log");
@@ -255,10 +256,8 @@ impl<'a> Reader<'a> {
             let page = client.log_page(dta, from, None).await?;
             // Only a verifier that has lost its evidence gets this far with a shorter log.
             let next = if page.size < from { 0 } else { page.next };
-            let (is_done, last_read) = (
-                next == page.size,
-                stored.map_or(noted_since, |it| it.read_at),
-            );
+            let is_done = next == page.size;
+            let last_read = stored.map_or(noted_since, |it| it.read_at);
             let is_known = stored.is_some_and(|it| (it.log, it.next) == (log, next));
             if is_known && now() - last_read < CONFIRM_EVERY {
                 break;

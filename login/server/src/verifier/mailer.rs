@@ -125,7 +125,8 @@ async fn run(program: &str, arguments: &[String], message: Secret) -> io::Result
 
     // A child of the command may keep the pipe open, so nothing waits long for its end.
     let listening = tokio::spawn(async move {
-        let (mut said, mut part) = (Vec::new(), [0; LONGEST_COMPLAINT]);
+        let mut said = Vec::new();
+        let mut part = [0; LONGEST_COMPLAINT];
         while let Ok(Ok(length @ 1..)) =
             tokio::time::timeout(SENT_WITHIN, errors.read(&mut part)).await
         {

@@ -65,7 +65,8 @@ async fn route(call: &Call) -> Result<Value> {
         .header("x-miracl-cid")
         .and_then(|id| call.settings().stock_apps().find(|app| app.id == id))
         .ok_or(Refusal::UnknownApplication)?;
-    let (context, body) = (&call.context, Members(call.json()?));
+    let context = &call.context;
+    let body = Members(call.json()?);
 
     Ok(match call.route().1 {
         "/verification/confirmation" => {
@@ -115,11 +116,9 @@ async fn route(call: &Call) -> Result<Value> {
 }
 
 fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
-    let (name, token, key) = (
-        body.text("userId")?,
-        body.secret("activationToken")?,
-        body.bytes("publicKey")?,
-    );
+    let name = body.text("userId")?;
+    let token = body.secret("activationToken")?;
+    let key = body.bytes("publicKey")?;
 
     let made = call.context.decide(|login| {
         login.stock_register(
@@ -130,7 +129,8 @@ fn register(call: &Call, app: &App, body: &Members) -> Result<Value> {
         )
     })?;
 
-    let (settings, voucher) = (call.settings(), made.voucher.as_deref().unwrap_or_default());
+    let settings = call.settings();
+    let voucher = made.voucher.as_deref().unwrap_or_default();
     let urls = ["first", "rest"].map(|part| {
         format!(
             "{}{SHARE_PATH}?part={part}&voucher={voucher}",
@@ -164,7 +164,8 @@ async fn share(call: &Call) -> Result<Value> {
         .stock_client
         .as_ref()
         .ok_or(Refusal::NotFound)?;
-    let (identity, is_first) = (&at_dta(device), query.get("part") == Some("first"));
+    let identity = &at_dta(device);
+    let is_first = query.get("part") == Some("first");
     let fetch = |source| client.client_share(identity, Which::Only, source);
 
     let share = match client.group() {

@@ -231,7 +231,8 @@ async fn serve_console(verifier: Arc<Verifier>, stream: UnixStream) {
         Err(error) => return tracing::warn!(%error, "refused a console; see `help_desk.users`"),
     };
 
-    let (verifier, is_an_operator) = (&verifier, AllowedUsers::own_and(&[]).has(uid));
+    let verifier = &verifier;
+    let is_an_operator = AllowedUsers::own_and(&[]).has(uid);
     serve_one(stream, help_desk::LONGEST_ORDER, |head, body| async move {
         let field = head.headers.get(AUTHORIZATION);
         let token = field.and_then(|field| bearer(field.to_str().ok()?));
@@ -278,7 +279,8 @@ async fn answer(verifier: &Arc<Verifier>, head: Parts, body: Bytes) -> Reply {
         body,
     };
 
-    let (settings, (_, path)) = (call.settings(), call.route());
+    let settings = call.settings();
+    let (_, path) = call.route();
     match Part::of(path) {
         Some(part @ (Part::Navigation | Part::Api)) => people::answer(&call, part).await,
         Some(Part::Applications(route)) => applications::answer(&call, route).await,

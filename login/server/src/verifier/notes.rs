@@ -60,7 +60,8 @@ impl ThroughVerifier {
     /// `None` unless `customer` lies beside a `customer.toml` of the login that `path` configures. A copy of the signing
     /// key elsewhere is what the login is to notice.
     pub fn of(path: &Path, customer: &Path) -> Option<Self> {
-        let (config, directory) = (Config::read(path).ok()?, directory_of(customer)?);
+        let config = Config::read(path).ok()?;
+        let directory = directory_of(customer)?;
         config.has_customer_in(&directory).then(|| Self {
             path: path.to_owned(),
             config,

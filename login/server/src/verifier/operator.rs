@@ -458,7 +458,8 @@ pub(super) async fn carry_out(context: &Context, order: Order) -> Result<Answer>
             })?;
 
             let is_sent = context.send_sms(&number, text).await;
-            let (expires, url) = (made.expires, (!is_sent).then_some(made.url));
+            let expires = made.expires;
+            let url = (!is_sent).then_some(made.url);
             let invited = Invited {
                 name: made.user.name,
                 email: None,
@@ -588,10 +589,8 @@ fn list(context: Context) -> Result<Answer> {
                 return Some((end.to_vec(), None));
             };
 
-            let (next, mut text) = (
-                context.on_store(|login| login.owners(Some(last))).ok()?,
-                Vec::new(),
-            );
+            let next = context.on_store(|login| login.owners(Some(last))).ok()?;
+            let mut text = Vec::new();
             for owned in page {
                 text.push(std::mem::replace(&mut before, b','));
                 serde_json::to_writer(&mut text, &Owner::from(owned)).ok()?;
@@ -634,7 +633,9 @@ pub(super) async fn deliver(
     (mut changes, made): (Changes, Vec<Invitation>),
     lease: Option<&Lease>,
 ) -> Result<Answer> {
-    let (mut invitations, mut unsent, mut failures) = (Vec::new(), Vec::new(), 0);
+    let mut invitations = Vec::new();
+    let mut unsent = Vec::new();
+    let mut failures = 0;
     let mut unreached = Vec::new();
     for Invitation {
         user,

@@ -92,7 +92,8 @@ pub(super) async fn answer(call: &Call, part: Part) -> Reply {
 }
 
 fn navigate(call: &Call) -> Result<Reply> {
-    let (mut browser, destination) = (call.browser(), call.header("sec-fetch-dest"));
+    let mut browser = call.browser();
+    let destination = call.header("sec-fetch-dest");
     // A frame learns nothing about a session.
     if destination.is_some_and(|into| ["iframe", "frame", "embed", "object"].contains(&into)) {
         browser.session = None;
@@ -157,10 +158,8 @@ fn navigate(call: &Call) -> Result<Reply> {
 
 /// Browsers omit the cookies from a cross-site POST. They send them with a GET that follows, or with a POST from here.
 fn from_this_site(call: &Call, path: &str) -> Reply {
-    let (mut address, fields) = (
-        call.settings().page.url(),
-        url::form_urlencoded::parse(&call.body),
-    );
+    let mut address = call.settings().page.url();
+    let fields = url::form_urlencoded::parse(&call.body);
     address.set_path(path);
     address.query_pairs_mut().extend_pairs(fields);
 
@@ -189,7 +188,8 @@ async fn api(call: &Call) -> Result<Reply> {
         return Err(Refusal::Malformed.into());
     };
 
-    let (context, browser) = (&call.context, call.browser());
+    let context = &call.context;
+    let browser = call.browser();
     let answer = match path {
         "/api/context" => match page_context(call) {
             Err(Error::Refused(Refusal::StaleRequest)) => return stale_request(call),
@@ -306,7 +306,8 @@ async fn api(call: &Call) -> Result<Reply> {
 }
 
 fn page_context(call: &Call) -> Result<Value> {
-    let (AskContext { request }, browser) = (call.json()?, call.browser());
+    let AskContext { request } = call.json()?;
+    let browser = call.browser();
     let (mut asked, account) = call.context.decide(|login| {
         Ok((
             request
@@ -359,7 +360,8 @@ fn stale_request(call: &Call) -> Result<Reply> {
 }
 
 async fn finish(call: &Call, finish: &Finish) -> Result<Reply> {
-    let (context, browser) = (&call.context, call.browser());
+    let context = &call.context;
+    let browser = call.browser();
     // The flag is a query because a verifier of 0.5.0 ignores that, and refuses an unknown member.
     let goes_onward = call.head.uri.query() == Some("onward");
     let steps = async {

@@ -465,10 +465,8 @@ impl Contact<'_> {
             return Ok(probe.clone());
         }
 
-        let (mut devices, named) = (
-            context.on_store(|login| login.active_devices(master))?,
-            HashSet::<_>::from_iter(named),
-        );
+        let mut devices = context.on_store(|login| login.active_devices(master))?;
+        let named = HashSet::<_>::from_iter(named);
         devices.retain(|device| !named.contains(device));
 
         let furthest = day + permit_days(client, Source::One(dta)).await? - 1;

@@ -90,7 +90,8 @@ impl Verifier {
     /// nothing. This blocks. `by` is the operator who has requested it, if one has.
     pub(super) fn step(&self, occasion: Occasion<'_>, by: Option<&str>) -> Result<()> {
         let mut standing = lock(&self.standing);
-        let (looked, (mut loaded, before)) = (Instant::now(), self.current());
+        let looked = Instant::now();
+        let (mut loaded, before) = self.current();
         if let Occasion::Reload(new) = occasion {
             loaded = Arc::clone(new);
         }
@@ -99,10 +100,8 @@ impl Verifier {
         }
 
         let origin = origin(by, &self.name);
-        let (mut login, known) = (
-            Login::new(&self.database, &loaded.settings, &origin)?,
-            standing.apps.clone(),
-        );
+        let mut login = Login::new(&self.database, &loaded.settings, &origin)?;
+        let known = standing.apps.clone();
 
         let change = match occasion {
             Occasion::Start | Occasion::Look | Occasion::Order(_) => AppChange::None,
@@ -236,7 +235,8 @@ impl Verifier {
             );
         }
 
-        let (waiting, differing) = (standing.apps.waiting(), standing.apps.differing());
+        let waiting = standing.apps.waiting();
+        let differing = standing.apps.differing();
         match occasion {
             Occasion::Look | Occasion::Change(_) | Occasion::Order(_) => {}
             _ if !waiting.is_empty() => tracing::warn!("{}", not_in_force(&waiting)),
@@ -248,7 +248,8 @@ impl Verifier {
 
     /// Reports what has changed here, and reads the others' reports.
     fn compare(&self, login: &Login<'_>, loaded: &Loaded, standing: &mut Standing) -> Result<()> {
-        let (mut settings, tables) = (loaded.digests.clone(), standing.apps.tables_digest());
+        let mut settings = loaded.digests.clone();
+        let tables = standing.apps.tables_digest();
         if !standing.apps.waiting().is_empty() {
             settings.insert("app".to_owned(), tables.clone());
         }

@@ -159,7 +159,8 @@ impl Verifier {
     pub(super) fn open(path: PathBuf) -> Result<Arc<Self>> {
         let (file, config) = ConfigFile::<Config>::open(path)?;
         let loaded = Loaded::new(config)?;
-        let (database, name) = (database::open(&loaded, file.path())?, own_name(&loaded));
+        let database = database::open(&loaded, file.path())?;
+        let name = own_name(&loaded);
 
         let take_up = || {
             let login = Login::new(&database, &loaded.settings, "import")?;
@@ -373,7 +374,8 @@ impl Context {
     /// Whether a login could commit `within` this time. A check that takes longer goes on, and the next waits for it.
     pub(super) async fn health(&self, within: Duration) -> Health {
         let commits = || self.verifier.commits.load(Ordering::Relaxed);
-        let (context, before) = (self.clone(), commits());
+        let context = self.clone();
+        let before = commits();
         let probe = async {
             let turn = Arc::clone(&self.verifier.probing).lock_owned().await;
             spawn_blocking(move || (context.probe(), drop(turn))).await
@@ -618,7 +620,8 @@ impl Monitored for Verifier {
         );
 
         for (name, trouble) in &dtas {
-            let (label, unchecked) = ([("name", name.as_str())], logs.unchecked.get(name));
+            let label = [("name", name.as_str())];
+            let unchecked = logs.unchecked.get(name);
             scrape.labelled(
                 "dta_login_log_refused",
                 "Whether the D-TA's log contradicts what it has shown before.",

@@ -34,14 +34,17 @@ pub(super) struct Troubles {
 impl Context {
     /// Gathers what the last calls have shown, and logs what changed.
     pub(super) async fn troubles(&self) -> Troubles {
-        let (mut dtas, mut unasked, mut spares) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut dtas = BTreeMap::new();
+        let mut unasked = Vec::new();
+        let mut spares = Vec::new();
         let mut remedies = BTreeMap::new();
         let mut too_few_for_permits = false;
 
         for (master, client) in self.loaded.masters() {
             // A group's calls succeed without a member, so only the client knows that it failed them.
             let in_calls = BTreeMap::from_iter(client.troubles().await);
-            let (records, mut serving) = (lock(&self.hearing.records), Vec::new());
+            let records = lock(&self.hearing.records);
+            let mut serving = Vec::new();
             let record_of = |dta: &String| records.get(&(master.id, dta.clone()));
             let offers = master
                 .dtas
@@ -116,10 +119,8 @@ impl Context {
                 && client.troubles().await.iter().any(gives_its_list)
                 && let Some(from) = PermitDate::from_unix_seconds(unix_seconds())
             {
-                let (nobody, today) = (
-                    [IdentityHex::from_bytes([0; 32])],
-                    DayRange { from, days: 1 },
-                );
+                let nobody = [IdentityHex::from_bytes([0; 32])];
+                let today = DayRange { from, days: 1 };
                 let _ = client.time_permits(&nobody, today, None, Source::All).await;
             }
         }

@@ -89,7 +89,8 @@ impl Connection {
     /// Connects to `host` and finds the route. This blocks the thread.
     pub(super) fn open(server: &Server, host: &Config) -> Result<Self, OpenError> {
         let runtime = Builder::new_current_thread().enable_all().build();
-        let (runtime, warning) = (runtime.map_err(OpenError::System)?, Arc::default());
+        let runtime = runtime.map_err(OpenError::System)?;
+        let warning = Arc::default();
         let noted = Arc::clone(&warning);
 
         let opening = async {

@@ -76,7 +76,8 @@ impl Pool {
     pub(super) async fn get(&self, within: Duration) -> Result<Object<Connector>> {
         let mut why = "no connection became free".to_owned();
         let waiting = async {
-            let (mut turn, mut is_full) = (None, self.queue.try_lock().is_err());
+            let mut turn = None;
+            let mut is_full = self.queue.try_lock().is_err();
             loop {
                 if is_full && turn.is_none() {
                     turn = Some(self.queue.lock().await);
@@ -147,12 +148,17 @@ impl Manager for Connector {
     type Error = ConnectError;
 
     async fn create(&self) -> Result<Connection, ConnectError> {
-        let (server, known) = (lock(&self.server).clone(), *lock(&self.primary));
-        let (hosts, first) = (&server.hosts, known.unwrap_or(0));
-        let (mut reasons, mut remedy, mut is_full) = (Vec::new(), None, false);
+        let server = lock(&self.server).clone();
+        let known = *lock(&self.primary);
+        let hosts = &server.hosts;
+        let first = known.unwrap_or(0);
+        let mut reasons = Vec::new();
+        let mut remedy = None;
+        let mut is_full = false;
 
         for at in (first..hosts.len()).chain(0..first) {
-            let (name, server) = (&hosts[at].0, server.clone());
+            let name = &hosts[at].0;
+            let server = server.clone();
             let opened = spawn_blocking(move || Connection::open(&server, &server.hosts[at].1));
             let panicked = |panic| std::panic::resume_unwind(JoinError::into_panic(panic));
             match opened.await.unwrap_or_else(panicked) {

@@ -109,7 +109,8 @@ fn as_sql<'v>(value: &'v Value, wanted: &Type) -> &'v (dyn ToSql + Sync) {
 /// Turns `?1` into `$1`, and quotes the word `user`. PostgreSQL would read an unquoted `user` as the role's name,
 /// without any error.
 pub(crate) fn translated(sql: &str) -> String {
-    let (mut out, mut is_text) = (String::with_capacity(sql.len() + 16), false);
+    let mut out = String::with_capacity(sql.len() + 16);
+    let mut is_text = false;
     let is_in_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     for piece in sql.split_inclusive(|c| !is_in_word(c)) {
         let (word, after) = piece.split_at(piece.trim_end_matches(|c| !is_in_word(c)).len());

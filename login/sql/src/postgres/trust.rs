@@ -79,7 +79,8 @@ impl ServerCertVerifier for Trust {
             return chained;
         };
 
-        let (certificate, host) = (parsed(own)?, host.to_str());
+        let certificate = parsed(own)?;
+        let host = host.to_str();
         let flaw = match unfit(&certificate, &host, now) {
             Some(flaw) => flaw,
             None if self.named.contains(own) => return Ok(ServerCertVerified::assertion()),
@@ -134,10 +135,8 @@ fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Certif
 /// Finds the flaws that `psql` refuses too, whoever signed the certificate: it is for another time, or for another
 /// host.
 fn unfit(certificate: &X509Certificate<'_>, host: &str, now: UnixTime) -> Option<Flaw> {
-    let (from, to) = (
-        certificate.validity().not_before,
-        certificate.validity().not_after,
-    );
+    let from = certificate.validity().not_before;
+    let to = certificate.validity().not_after;
     if !(from.timestamp()..=to.timestamp()).contains(&now.as_secs().cast_signed()) {
         return Some(Flaw {
             what: format!("is valid only from {from} to {to}"),

@@ -51,7 +51,8 @@ impl Checkpointer {
             observer: Arc::clone(&observer),
         });
 
-        let ((checkpointer, calls), own) = (sync_channel(1), Arc::clone(&log));
+        let (checkpointer, calls) = sync_channel(1);
+        let own = Arc::clone(&log);
         let thread = std::thread::Builder::new()
             .name("checkpointer".to_owned())
             .spawn(move || {

@@ -112,7 +112,8 @@ impl Session<'_> {
         work: Work<'_>,
     ) -> Result<(), Abort> {
         self.wait_for_pending_commit()?;
-        let (writer, waiter) = (&self.sqlite.writer, self.waiter.get());
+        let writer = &self.sqlite.writer;
+        let waiter = self.waiter.get();
         if access == Access::Snapshot {
             let _snapshot = self.reader().unchecked_transaction().map_err(Error::from)?;
             return block_in_place(work);

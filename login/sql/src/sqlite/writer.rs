@@ -157,7 +157,8 @@ impl Writer {
         drop(connection);
 
         if is_delayed {
-            let (writer, outcome) = (Arc::clone(self), Arc::clone(&outcome));
+            let writer = Arc::clone(self);
+            let outcome = Arc::clone(&outcome);
             let commit_after_delay = move || writer.commit_after_delay(&outcome);
             match waiter {
                 Waiter::Thread => commit_after_delay(),

@@ -29,7 +29,8 @@ pub(super) struct Period {
 impl Period {
     /// From the start of the first day to the start of the day after the last. A period has 1 to 366 days.
     pub(super) fn new(from: Timestamp, until: Timestamp) -> Option<Self> {
-        let (from, end) = (from.unix_millis() / A_DAY, until.unix_millis() / A_DAY);
+        let from = from.unix_millis() / A_DAY;
+        let end = until.unix_millis() / A_DAY;
         let days = end.checked_sub(from)?;
         (1..=366)
             .contains(&days)

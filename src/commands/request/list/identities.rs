@@ -33,8 +33,11 @@ pub fn parse(bytes: &[u8]) -> Result<List, String> {
     let delimiter = find_delimiter(&text);
     let (column, first_line) = find_column(&text, delimiter)?;
 
-    let (mut list, mut seen) = (List::default(), HashSet::new());
-    let (mut named, mut wrong, mut doubles) = (Vec::new(), 0, 0);
+    let mut list = List::default();
+    let mut seen = HashSet::new();
+    let mut named = Vec::new();
+    let mut wrong = 0;
+    let mut doubles = 0;
     if rows(&text, delimiter)
         .next()
         .is_some_and(|row| row.line < first_line)

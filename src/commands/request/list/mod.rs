@@ -62,7 +62,8 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
 
     if before < identities.len() {
         let fetched = wait_naming(&client, fetch_rest(order, &client, &identities, &mut part))?;
-        let (done, all) = (part.identities(), identities.len());
+        let done = part.identities();
+        let all = identities.len();
         fetched.map_err(|error| {
             if error.downcast_ref::<ClientError>().is_some_and(failure::is_final) {
                 return error;
@@ -75,7 +76,8 @@ pub(super) fn fetch(order: &Order<'_>) -> Result {
         })?;
     }
 
-    let (permits, revoked) = (part.permits(), part.revoked());
+    let permits = part.permits();
+    let revoked = part.revoked();
     part.finish(order.out)?;
 
     if outcome::is_chosen() {
@@ -100,7 +102,8 @@ async fn fetch_rest(
     part: &mut Part,
 ) -> Result {
     let left = &identities[part.identities()..];
-    let (which, source) = (order.key.which(), order.target.source());
+    let which = order.key.which();
+    let source = order.target.source();
     let chunks = client.permit_chunks(left, order.days, which, source).await;
     let mut chunks = chunks.map_err(failure::client)?;
 

@@ -339,7 +339,8 @@ fn read(text: &[u8], head: &Head, list: &[IdentityHex]) -> Result<(Option<Made>,
         serde_json::from_slice(second).map_err(|_| "the second line does not list the keys")?;
     whole.length += second.len();
 
-    let (mut days, mut length) = (0, whole.length);
+    let mut days = 0;
+    let mut length = whole.length;
     for (number, line) in (3..).zip(lines) {
         length += line.len();
         let other = || format!("line {number} does not match this list");

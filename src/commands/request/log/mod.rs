@@ -183,7 +183,8 @@ impl Check<'_> {
             &customer.unwrap_or_default(),
         );
 
-        let (earlier, log) = (place.read()?, client.logs_accepted(dta).map_err(unread)?);
+        let earlier = place.read()?;
+        let log = client.logs_accepted(dta).map_err(unread)?;
         let from = match (args.since, &earlier) {
             (None, Some(earlier)) if earlier.log == log => earlier.next,
             (None, Some(_)) => 0,
@@ -294,7 +295,9 @@ fn unread(error: client::ClientError) -> Error {
 }
 
 fn report(outcomes: Vec<(&str, Result<Statement>)>) -> Result {
-    let (mut statements, mut failures, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    let mut statements = Vec::new();
+    let mut failures = Vec::new();
+    let mut errors = Vec::new();
     for (dta, outcome) in outcomes {
         match outcome {
             Ok(statement) => {

@@ -47,7 +47,8 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn new(args: &SplitArgs, files: &Files) -> Result<Self> {
-        let (before, wish) = (files.read()?, &args.wish);
+        let before = files.read()?;
+        let wish = &args.wish;
         let old = files.parse(&before)?;
         let whole = key_in_use(&old)?;
         check_flags(args, &old)?;
@@ -148,9 +149,8 @@ impl Draft {
 
     /// Whether the split that is under way is this one.
     pub(super) fn is_that_of(&self, journal: &Journal, dealers: &[String]) -> bool {
-        let (order, members) = (&journal.order, || {
-            journal.names.iter().zip(&journal.order.members)
-        });
+        let order = &journal.order;
+        let members = || journal.names.iter().zip(&journal.order.members);
         let deals = |name| {
             members().any(|(own, member)| own == name && order.dealer(member.authority).is_some())
         };
@@ -305,10 +305,8 @@ impl Draft {
     /// can lower it alone.
     fn threshold_before_rotation(&self, offers: &[Offer]) -> Option<u8> {
         let of_one = |dta: &DtaPins| {
-            let (pinned, offer) = (
-                dta.keys.keys().next()?,
-                offers.iter().find(|offer| offer.dta == dta.name)?,
-            );
+            let pinned = dta.keys.keys().next()?;
+            let offer = offers.iter().find(|offer| offer.dta == dta.name)?;
             Some(
                 offer
                     .parts
@@ -414,7 +412,8 @@ impl Draft {
 
 /// Refuses flags that do not fit the configuration, and a first split whose finish might wipe a key that devices need.
 fn check_flags(args: &SplitArgs, old: &Config) -> Result {
-    let (wish, is_first) = (&args.wish, old.together.group().is_none());
+    let wish = &args.wish;
+    let is_first = old.together.group().is_none();
     for (flag, names) in [("--remove", &wish.remove), ("--dealer", &wish.dealer)] {
         if let Some(name) = names
             .iter()

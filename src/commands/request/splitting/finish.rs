@@ -109,7 +109,8 @@ impl Finish {
 
 impl Wiped {
     fn describe(&self) -> String {
-        let (dta, key) = (&self.dta, self.old.key);
+        let dta = &self.dta;
+        let key = self.old.key;
         match self.old.last_asked.and_then(Timestamp::from_unix_seconds) {
             Some(time) => format!("{dta}: the old key {key} was last asked for at {time}"),
             None => format!("{dta}: the old key {key} was not asked for in the last 32 days"),
@@ -149,7 +150,8 @@ fn agree_to_wipe(wiped: &[Wiped]) -> Result {
 /// The order and the readies of the split whose threshold shares these members pin. Any one member may supply the
 /// order, because each ready names it by its hash.
 async fn recall_split(client: &Client) -> Result<(Order, Vec<Signed<Ready>>)> {
-    let (mut orders, mut readies) = (Vec::new(), Vec::new());
+    let mut orders = Vec::new();
+    let mut readies = Vec::new();
     for (_, recalled) in recall(client).await {
         let recalled = recalled.map_err(|error| {
             error.context("the split's journal is missing, and a member cannot stand in for it")

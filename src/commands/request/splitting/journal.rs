@@ -55,7 +55,8 @@ impl Journal {
 
     /// The new group, and the fingerprint to read out.
     pub(super) fn describe(&self) -> Vec<String> {
-        let (order, hash) = (&self.order, self.order.hash());
+        let order = &self.order;
+        let hash = self.order.hash();
         let mut lines = vec![format!(
             "the new group: any {} of these {} parties",
             order.threshold,
@@ -90,7 +91,8 @@ impl Journal {
             .flat_map(|all| all.iter_mut());
 
         for ((section, member), ready) in sections.zip(&order.members).zip(&self.readies) {
-            let (mut keys, mut pin) = (Table::new(), Table::new());
+            let mut keys = Table::new();
+            let mut pin = Table::new();
             pin["suite"] = value(order.suite.as_str());
             pin["commitment"] = value(ready.says.commitment.to_string());
             keys.set_implicit(true);
@@ -99,7 +101,8 @@ impl Journal {
             section["keys"] = keys.into();
         }
 
-        let (threshold, commitment) = (order.threshold, order.commitment);
+        let threshold = order.threshold;
+        let commitment = order.commitment;
         Ok(format!(
             "{}\n\n[group]\nthreshold = {threshold}\ncommitment = \"{commitment}\"\n",
             document.to_string().trim_end()
@@ -121,7 +124,8 @@ impl Journal {
             )
         });
 
-        let (pinned, parts): (Vec<_>, Vec<_>) = (pinned.collect(), parts.collect());
+        let pinned: Vec<_> = pinned.collect();
+        let parts: Vec<_> = parts.collect();
         if pinned.len() == parts.len() && parts.iter().all(|part| pinned.contains(part)) {
             return Ok(());
         }
@@ -220,7 +224,8 @@ impl Files {
 
     /// Replaces the configuration, and keeps the old one. May be repeated after a crash at any point.
     pub(super) fn switch(&self, journal: &mut Journal) -> Result {
-        let (now, after) = (self.read()?, journal.after()?);
+        let now = self.read()?;
+        let after = journal.after()?;
         self.parse(&after)?;
 
         if now != after {

@@ -192,7 +192,8 @@ async fn finish(args: &SplitArgs, files: &Files) -> Result {
     // The members can stand in for a journal that is lost or damaged.
     let mut newest = files.journal().unwrap_or_default();
     let finish = Finish::of(newest.as_mut().and_then(Journal::written), config, files).await?;
-    let (hash, old_keys) = (finish.order.hash(), finish.carry_out(args).await?);
+    let hash = finish.order.hash();
+    let old_keys = finish.carry_out(args).await?;
 
     if let Some(journal) = &mut newest
         && let Some(written) = journal

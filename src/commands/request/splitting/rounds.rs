@@ -114,7 +114,8 @@ impl<'a> Carrier<'a> {
     /// Fetches the openings anew before each request to the dealers, so that nothing is dealt to a member that has been
     /// locked or restarted since it opened.
     async fn deal(&self) -> Attempt<(Vec<Signed<Opening>>, Vec<Signed<Dealing>>)> {
-        let (order, mut request) = (&self.order, Request::of(self.order.clone()));
+        let order = &self.order;
+        let mut request = Request::of(self.order.clone());
         request.openings = match self.ask(self.everyone(), &request, only!(Opening)).await? {
             Ok(openings) => openings,
             Err(waiting) => return Ok(Err(waiting)),
@@ -142,7 +143,8 @@ impl<'a> Carrier<'a> {
 
     /// The last two rounds.
     pub(super) async fn finish(&self, readies: &[Signed<Ready>]) -> Result {
-        let (order, (request, transcript)) = (&self.order, self.showing(readies)?);
+        let order = &self.order;
+        let (request, transcript) = self.showing(readies)?;
         // Ask again, because the members' confirmations may have expired during the sync or a question.
         let kepts = self.round(&request, only!(Kept)).await?;
         self.checked(order.check_kepts(transcript, &kepts, unix_seconds()))?;
@@ -281,7 +283,8 @@ impl<'a> Carrier<'a> {
         )
         .await;
 
-        let (mut answers, mut waiting) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
+        let mut waiting = Vec::new();
         for (name, reply) in names.into_iter().zip(replies) {
             let nonsense = || {
                 refused(format!(

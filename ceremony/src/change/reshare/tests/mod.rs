@@ -296,7 +296,8 @@ fn a_new_domain_set_needs_the_word_of_all_its_holders_and_its_shares_give_the_ke
         "the reshare is not complete; domain shares not confirmed by dora, dan"
     );
     let words: Vec<_> = {
-        let (request, reviewed) = (room.request(), room.reviewed());
+        let request = room.request();
+        let reviewed = room.reviewed();
         let sealed: Vec<_> = request.sealed().collect();
         assert_eq!(sealed.len(), 3);
         let word = |(at, key): (usize, &HolderSecrets)| {
@@ -390,11 +391,13 @@ proptest! {
 
 #[test]
 fn a_holder_in_force_approves_a_reshare_only_if_its_plan_says_so() {
-    let (old, new) = (Dealt::new(2, 3), Dealt::new(2, 2).holders);
+    let old = Dealt::new(2, 3);
+    let new = Dealt::new(2, 2).holders;
     let stranger = HolderSecrets::generate(&"yara".parse().unwrap()).unwrap();
     let approvers: String = [old.holders[2].public(), stranger.public()]
         .map(|who| {
-            let (name, key) = (who.name.as_str(), who.sign_key);
+            let name = who.name.as_str();
+            let key = who.sign_key;
             format!("[[approval.approvers]]\nname = \"{name}\"\nsign_key = \"{key}\"\n")
         })
         .concat();

@@ -114,7 +114,8 @@ fn the_share_leaves_only_after_the_key_came_and_only_the_hardware_opens_it() {
 fn a_key_that_is_not_the_holders_own_for_this_reshare_releases_nothing() {
     let mut room = room();
     let (good, _) = key_of_dora(&room);
-    let (dora, other) = (&room.new[1], &room.new[0]);
+    let dora = &room.new[1];
+    let other = &room.new[0];
     let changed = |change: &dyn Fn(&mut OneTimeKey)| {
         let mut key = good.clone();
         change(&mut key);
@@ -129,7 +130,8 @@ fn a_key_that_is_not_the_holders_own_for_this_reshare_releases_nothing() {
         key: changed(&|key| key.recipient = other.public().recipient.to_recipient()),
         ..good.clone().sign(dora.signing_key())
     };
-    let (public, secret) = ("its public half is not", "its secret half is not");
+    let public = "its public half is not";
+    let secret = "its secret half is not";
     for (key, wanted) in [
         (good.clone().sign(other.signing_key()), "not signed by dora"),
         (swapped, "not signed by dora"),
@@ -171,7 +173,8 @@ fn a_key_that_is_not_the_holders_own_for_this_reshare_releases_nothing() {
 #[test]
 fn the_first_key_stays_and_a_second_is_refused() {
     let mut room = room();
-    let ((first, hardware), (second, _)) = (key_of_dora(&room), key_of_dora(&room));
+    let (first, hardware) = key_of_dora(&room);
+    let (second, _) = key_of_dora(&room);
     room.reshare
         .take_key(&first.sign(room.new[1].signing_key()))
         .unwrap();
@@ -191,7 +194,8 @@ fn the_first_key_stays_and_a_second_is_refused() {
 fn a_share_that_nobody_has_is_neither_confirmed_nor_waived() {
     let mut room = room();
     let dora = room.reshare.manifest().unlock.roster()[1].clone();
-    let (manifest, old) = (room.reshare.manifest().hash(), &room.old.holders[0]);
+    let manifest = room.reshare.manifest().hash();
+    let old = &room.old.holders[0];
     let message = slot_of(&manifest, dora.index);
     let confirmation = Confirmation {
         v: Version1,

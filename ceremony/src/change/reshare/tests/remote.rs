@@ -93,7 +93,8 @@ fn a_plan_that_was_changed_is_refused_with_the_line() {
 #[test]
 fn who_has_no_share_still_recognises_an_old_state_and_another_purpose() {
     let room = Room::new((1, 2), (1, 2));
-    let (request, mut seen) = (room.request(), Seen::default());
+    let request = room.request();
+    let mut seen = Seen::default();
     let ask = |seen: &Seen, purpose| {
         recognise(Asked {
             session: &request.session,
@@ -111,10 +112,8 @@ fn who_has_no_share_still_recognises_an_old_state_and_another_purpose() {
         ask(&seen, SessionPurpose::Unlock).unwrap_err(),
         "the session asks for `reshare`, not for `unlock`"
     );
-    let (id, hash) = (
-        request.chain.authority_id(),
-        ManifestHash::from_bytes([9; 32]),
-    );
+    let id = request.chain.authority_id();
+    let hash = ManifestHash::from_bytes([9; 32]);
     seen.remember(id, quorum::Epoch::new(2), hash);
     let error = ask(&seen, SessionPurpose::Reshare).unwrap_err();
     assert!(error.contains("its state was rolled back"), "{error}");

@@ -112,11 +112,9 @@ fn a_key_is_never_written_over_another() {
 
 #[test]
 fn an_older_key_opens_although_its_passphrase_was_not_normalised() {
-    let (nfc, nfd, marked) = (
-        "grüne Wiesen",
-        "gru\u{308}ne Wiesen",
-        "\u{feff}grüne Wiesen ",
-    );
+    let nfc = "grüne Wiesen";
+    let nfd = "gru\u{308}ne Wiesen";
+    let marked = "\u{feff}grüne Wiesen ";
     for (made, typed) in [(nfd, nfc), (nfc, nfd), (marked, marked), (nfc, marked)] {
         let dir = tempfile::tempdir().unwrap();
         let [made, typed] = [made, typed].map(|text| Passphrase::entered(text.into()).unwrap());

@@ -107,7 +107,10 @@ impl FromStr for ShareFileName {
             .ok_or(BadShareFileName)?
             .rsplit('-');
         let mut part = || parts.next().ok_or(BadShareFileName);
-        let (copy, index, epoch, set_id) = (part()?, part()?, part()?, part()?);
+        let copy = part()?;
+        let index = part()?;
+        let epoch = part()?;
+        let set_id = part()?;
 
         let name = Self {
             set_id: set_id.parse().map_err(|_| BadShareFileName)?,

@@ -90,7 +90,8 @@ fn a_share_under_a_pin_opens_with_it_alone_and_is_unharmed_by_another() {
     let dealt = Dealt::new(2, 3);
     let dir = tempfile::tempdir().unwrap();
     let pin = |text: &str| SharePin::entered(text.into()).unwrap();
-    let (holder, share) = (&dealt.holders[1], &dealt.shares[1]);
+    let holder = &dealt.holders[1];
+    let share = &dealt.shares[1];
     let recipient = &holder.public().recipient;
     let path = write(
         dir.path(),

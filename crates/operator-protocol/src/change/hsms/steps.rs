@@ -21,7 +21,8 @@ pub fn names(plan: &HsmPlan, reached: bool, signatures: usize) -> Vec<&'static s
 }
 
 pub fn keys(plan: &HsmPlan, key: impl Display, node: impl Display) -> Step {
-    let (kind, serial) = (plan.token.seal.key_kind(), &plan.token.serial);
+    let kind = plan.token.seal.key_kind();
+    let serial = &plan.token.serial;
     let line = format!(
         "created {kind} seal key {key} and node key {node} on token {serial}; they cannot be exported"
     );

@@ -101,7 +101,8 @@ impl SetChange {
 /// `unlock set: 2 of 3 instead of 3 of 5; joining: dave; leaving: bob, carol, erin`.
 impl fmt::Display for SetChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (set, after) = (self.set, self.after);
+        let set = self.set;
+        let after = self.after;
         match self.before {
             None => write!(f, "{set} set: {after}, newly created")?,
             Some(before) if before == after => write!(f, "{set} set: {after} as before")?,

@@ -459,7 +459,8 @@ impl Reshare {
 
 impl fmt::Debug for Reshare {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (consents, confirmed) = (self.consents.len(), self.confirmed.len());
+        let consents = self.consents.len();
+        let confirmed = self.confirmed.len();
         write!(f, "Reshare({consents} consents, {confirmed} confirmed, ..)")
     }
 }

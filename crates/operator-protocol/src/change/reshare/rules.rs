@@ -64,7 +64,8 @@ impl ChangePlan for Plan {
     }
 
     fn checked(&self) -> Step {
-        let (authority, threshold) = (&self.authority, self.unlock.threshold);
+        let authority = &self.authority;
+        let threshold = self.unlock.threshold;
         let line = format!(
             "plan for {authority} checked: {threshold}, sha256 {}",
             self.hash

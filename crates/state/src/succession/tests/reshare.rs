@@ -81,7 +81,8 @@ fn a_reshare_to_another_key_or_wrap_or_manifest_is_refused_and_nothing_changes()
         ..
     } = two_customers();
     let generation = state.generation().unwrap();
-    let (from, to) = (world.key(), world.key_of(&next));
+    let from = world.key();
+    let to = world.key_of(&next);
     let mut attempt = |manifest, wraps, from: &SealingKey, to: &SealingKey| {
         let reshare = Succession {
             manifest,

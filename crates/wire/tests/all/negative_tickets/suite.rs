@@ -287,7 +287,8 @@ fn claim_sets(c: &mut Cases) {
         "client-share",
         "server-share",
     );
-    let (op, last) = (r#""op":"client-share""#, r#""last":"2026-11-21","#);
+    let op = r#""op":"client-share""#;
+    let last = r#""last":"2026-11-21","#;
     let permit = r#""op":"time-permit""#;
     c.claims(
         "permits without a last day",

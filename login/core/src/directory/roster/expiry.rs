@@ -50,7 +50,9 @@ fn readings(cell: &str) -> Option<Vec<Seconds>> {
     }
 
     let number = |at: usize| words.get(at)?.parse::<u16>().ok();
-    let (first, second, third) = (number(0)?, number(1)?, number(2)?);
+    let first = number(0)?;
+    let second = number(1)?;
+    let third = number(2)?;
     let dates = match (words[0].len(), words[2].len()) {
         (4, _) => vec![(first, second, third)],
         (_, 4) if !cell.contains(['/', '-']) => vec![(third, second, first)],

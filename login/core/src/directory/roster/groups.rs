@@ -59,7 +59,8 @@ impl Style {
             .filter(|kind| divided(text, |c| kind.contains(c)).len() > 1)
             .count();
 
-        let (mut groups, mut has_commas) = (Vec::new(), false);
+        let mut groups = Vec::new();
+        let mut has_commas = false;
         for part in divided(text, is_divider) {
             let pieces = divided(part, |c| c == ',');
             let plain = pieces.iter().take_while(|one| !is_distinguished(bare(one)));
@@ -136,8 +137,11 @@ fn is_divider(c: char) -> bool {
 
 /// Splits at each such character, unless it follows a backslash or stands in a name in quotation marks.
 fn divided(text: &str, divides: impl Fn(char) -> bool) -> Vec<&str> {
-    let (mut parts, mut start) = (Vec::new(), 0);
-    let (mut quote, mut is_escaped, mut begins_a_name) = (None, false, true);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut quote = None;
+    let mut is_escaped = false;
+    let mut begins_a_name = true;
     for (at, c) in text.char_indices() {
         match c {
             _ if is_escaped => is_escaped = false,
@@ -167,7 +171,8 @@ fn bare(group: &str) -> &str {
 /// Splits a run of distinguished names, whose commas belong to them. The next name begins with the first `CN=` after a
 /// `DC=`.
 fn distinguished_names(text: &str) -> Vec<&str> {
-    let (lower, mut starts) = (text.to_ascii_lowercase(), vec![0]);
+    let lower = text.to_ascii_lowercase();
+    let mut starts = vec![0];
     let mut before = 0;
     for (at, _) in lower.match_indices("cn=") {
         if lower[before..at].contains("dc=") {

@@ -51,8 +51,10 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
     let entries = entries_of(text)?;
     let groups = Groups::of(&entries);
 
-    let (mut table, mut memberships) = (Entries::default(), Memberships::default());
-    let (mut others, mut without_primary) = (0, 0);
+    let mut table = Entries::default();
+    let mut memberships = Memberships::default();
+    let mut others = 0;
+    let mut without_primary = 0;
     for entry in &entries {
         let is_group = entry.is_group() || groups.are_named.contains(&entry.key);
         if !entry.is_person(is_group) {
@@ -60,7 +62,8 @@ pub(super) fn table(text: &str) -> Result<Table, String> {
             continue;
         }
 
-        let (mut members, own) = (entry.members(), groups.of_person(entry));
+        let mut members = entry.members();
+        let own = groups.of_person(entry);
         // One line of a group's entry can stand for a long name, so the file's size does not limit these.
         memberships.add(own.iter().copied())?;
         without_primary +=
@@ -304,9 +307,11 @@ impl Entry {
 
 /// Parses the entries, and refuses a file that shows any sign of being only a part of the directory.
 fn entries_of(text: &str) -> Result<Vec<Entry>, String> {
-    let (mut entries, mut open) = (Vec::new(), None::<Entry>);
+    let mut entries = Vec::new();
+    let mut open = None::<Entry>;
     // `ldapsearch` announces a search in a comment and reports its end, unless it is told to write no comments.
-    let (mut is_searching, mut has_more_pages) = (false, false);
+    let mut is_searching = false;
+    let mut has_more_pages = false;
     for (line, content) in unfolded(text) {
         let at_line = |mistake: &str| format!("line {line}: {mistake}");
         if let Some((_, cookie)) = content.split_once("cookie=")

@@ -72,7 +72,8 @@ fn rows_of(text: &str, heading_at: usize) -> (impl Iterator<Item = Result<Row, S
         .flexible(true)
         .from_reader(whole);
 
-    let (mut line, mut counted) = (1 + breaks_in(preamble.as_bytes()), 0);
+    let mut line = 1 + breaks_in(preamble.as_bytes());
+    let mut counted = 0;
     let rows = reader.into_records().filter_map(move |record| {
         let record = match record {
             Ok(record) => record,

@@ -165,8 +165,11 @@ fn roster_of(table: &Table, options: Options<'_>) -> Result<Roster, Vec<String>>
     };
 
     let mut seen = HashMap::<_, (usize, usize, &StringRecord)>::new();
-    let (mut mistakes, mut disabled, mut is_refused) = (Vec::new(), 0, false);
-    let (mut shut_out, mut memberships) = (Vec::new(), Memberships::default());
+    let mut mistakes = Vec::new();
+    let mut disabled = 0;
+    let mut is_refused = false;
+    let mut shut_out = Vec::new();
+    let mut memberships = Memberships::default();
     for (line, cells) in rows {
         let known = roster.people.len();
         let mut take = || {

@@ -18,7 +18,8 @@ const HSMS: &str = concat!(
 );
 
 fn start(binary: u8, config: u8) -> String {
-    let (binary, config) = (hex::encode([binary; 32]), hex::encode([config; 32]));
+    let binary = hex::encode([binary; 32]);
+    let config = hex::encode([config; 32]);
     format!(
         r#"{{"event":"start","version":"0.1.0","binary":"{binary}","config":"{config}","generation":1}}"#
     )
@@ -126,7 +127,9 @@ fn days(days: Vec<Vec<String>>) -> Vec<&'static str> {
 
 #[test]
 fn a_fresh_d_ta_has_nothing_to_look_at() {
-    let (first, accepted, unlocked) = (start(1, 1), share("accepted"), unlocked(1));
+    let first = start(1, 1);
+    let accepted = share("accepted");
+    let unlocked = unlocked(1);
     let month = [
         INIT, ANCHOR, &first, &accepted, &unlocked, STOP, &first, &unlocked,
     ];
@@ -135,30 +138,31 @@ fn a_fresh_d_ta_has_nothing_to_look_at() {
 
 #[test]
 fn each_rule_of_what_happened_finds_just_what_it_says() {
-    let (one, other_program, other_config) = (start(1, 1), start(2, 1), start(1, 2));
-    let (ann, another) = (unlocked(1), unlocked(2));
-    let (damaged, duplicate, accepted) = (share("damaged"), share("duplicate"), share("accepted"));
-    let (good, failed) = (drill("good"), drill("failed"));
+    let one = start(1, 1);
+    let other_program = start(2, 1);
+    let other_config = start(1, 2);
+    let ann = unlocked(1);
+    let another = unlocked(2);
+    let damaged = share("damaged");
+    let duplicate = share("duplicate");
+    let accepted = share("accepted");
+    let good = drill("good");
+    let failed = drill("failed");
     let keys = include_str!("../../../../../crates/audit/tests/vectors/keys.ndjson");
     let powers = include_str!("../../../../../crates/audit/tests/vectors/powers.ndjson");
     let recovery = include_str!("../../../../../crates/audit/tests/vectors/recovery.ndjson");
     let shards = include_str!("../../../../../crates/audit/tests/vectors/shards.ndjson");
     let splits = include_str!("../../../../../crates/audit/tests/vectors/splits.ndjson");
-    let (restored, backup) = (vector(keys, "restored"), vector(keys, "backup-made"));
+    let restored = vector(keys, "restored");
+    let backup = vector(keys, "backup-made");
     let recovered = vector(recovery, "ceremony-recover");
-    let (pin, pin_reset) = (
-        vector(powers, "admin-pin-used"),
-        vector(powers, "user-pin-reset"),
-    );
+    let pin = vector(powers, "admin-pin-used");
+    let pin_reset = vector(powers, "user-pin-reset");
     let dealt = vector(splits, "split-dealt");
-    let (exported, renewed) = (
-        vector(powers, "log-key-exported"),
-        vector(powers, "admin-renewed"),
-    );
-    let (unblocked, shard) = (
-        vector(shards, "log-unblocked"),
-        vector(shards, "shard-opened"),
-    );
+    let exported = vector(powers, "log-key-exported");
+    let renewed = vector(powers, "admin-renewed");
+    let unblocked = vector(shards, "log-unblocked");
+    let shard = vector(shards, "shard-opened");
     let reloaded = format!(
         r#"{{"event":"config-reloaded","config":"{}","waiting":[]}}"#,
         "c0".repeat(32)
