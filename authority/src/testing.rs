@@ -7,7 +7,6 @@ mod flaw;
 mod mock_hsm;
 mod rig;
 
-use std::fmt::Display;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -28,6 +27,7 @@ use state::{
     Genesis, KHsm, MasterKey, NewCustomer, NewSigningKey, Policy, Registry, Role, SealContext,
     SealingKey, StateDir, Wrap,
 };
+pub(crate) use test_support::assert_refused;
 use wire::api::AuthorityIdHex;
 use wire::keys::{Algorithm, SigningKey};
 use wire::signature::{RequestToSign, ResponseStatement, Stamp, sign_request};
@@ -444,16 +444,4 @@ pub(crate) fn directory_in_memory() -> tempfile::TempDir {
         true => tempfile::tempdir_in("/dev/shm").unwrap(),
         false => tempfile::tempdir().unwrap(),
     }
-}
-
-/// Asserts that `outcome` is an error whose message has these words.
-#[track_caller]
-pub(crate) fn assert_refused<T>(outcome: Result<T, impl Display>, words: &str) {
-    let Err(error) = outcome else {
-        panic!("expected a refusal with {words:?}")
-    };
-    assert!(
-        error.to_string().contains(words),
-        "expected {words:?} in: {error}"
-    );
 }

@@ -264,7 +264,7 @@ def all_modules() -> set[str]:
         prefix + name
         for prefix, (folder, _) in SUITES.items()
         for name in declared_in(Path(folder, "main.rs"))
-        if name not in ("common", "full_disk", "kills", "shims")
+        if name != "common"
     }
 
 

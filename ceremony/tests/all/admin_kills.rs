@@ -19,9 +19,9 @@ use hsm::LastTry;
 use operator_protocol::logbook::AUDIT_DIR;
 use rustix::process::{Pid, test_kill_process};
 use state::StateDir;
+use test_support::kills::{KILLS_OF_ONE, Kills, kill_after};
 
 use crate::admin_room::{Room, share_files};
-use crate::kills::{KILLS_OF_ONE, Kills, kill_after};
 
 const DIRECTORY: &str = "DTA_ADMIN_TEST_DIRECTORY";
 const PASSPHRASE: &str = "a passphrase for tests";

@@ -22,6 +22,7 @@ use operator_protocol::logbook::AUDIT_DIR;
 use operator_protocol::plan::{Plan, PlannedHolder, SetPlan};
 use quorum::{SetDescription, Threshold};
 use state::{AdminNote, StateDir};
+use test_support::copy_directory;
 use zeroize::Zeroizing;
 
 use crate::machine::{Machine, holder, same_key};
@@ -483,7 +484,7 @@ impl Room {
 
     pub fn copy_of_state(&self) -> PathBuf {
         let copy = self.path("state-copy");
-        copy_tree(&self.path("dta-state"), &copy);
+        copy_directory(&self.path("dta-state"), &copy);
         copy
     }
 
@@ -520,17 +521,4 @@ pub fn share_files(dir: &Path) -> Vec<PathBuf> {
         .collect();
     files.sort();
     files
-}
-
-fn copy_tree(from: &Path, to: &Path) {
-    std::fs::create_dir(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy_tree(&entry.path(), &target);
-        } else {
-            std::fs::copy(entry.path(), target).unwrap();
-        }
-    }
 }

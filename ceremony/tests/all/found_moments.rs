@@ -21,9 +21,9 @@ use operator_protocol::plan;
 use operator_protocol::transcript::StepRecord;
 use quorum::{Collector, Timestamp};
 use state::{SealContext, SealingKey, StateDir, StateError, open_k_hsm};
+use test_support::full_disk::{FullDisk, NEVER};
+use test_support::kills::{Kills, kill_after};
 
-use crate::full_disk::{FullDisk, NEVER};
-use crate::kills::{Kills, kill_after};
 use crate::machine::{Machine, plan_text, token_of};
 
 const DIRECTORY: &str = "DTA_CEREMONY_TEST_DIRECTORY";

@@ -9,10 +9,6 @@ mod exits;
 mod found;
 mod found_faults;
 mod found_moments;
-#[path = "../../../tests/system/common/full_disk.rs"]
-mod full_disk;
-#[path = "../../../tests/system/common/kills.rs"]
-mod kills;
 mod lost;
 mod machine;
 mod misfits;
@@ -23,8 +19,6 @@ mod recover_log;
 mod refusal;
 mod restore;
 mod sets;
-#[path = "../../../tests/system/common/shims.rs"]
-mod shims;
 mod verify;
 
 hsm::enable_test_server!();

@@ -18,9 +18,9 @@ use operator_protocol::approval::Approved;
 use operator_protocol::plan;
 use state::backup::Backup;
 use state::{StateDir, StateError};
+use test_support::full_disk::{FullDisk, NEVER};
+use test_support::kills::{Kills, kill_after};
 
-use crate::full_disk::{FullDisk, NEVER};
-use crate::kills::{Kills, kill_after};
 use crate::lost::{Lost, plan_for};
 
 const DIRECTORY: &str = "DTA_RECOVER_TEST_DIRECTORY";

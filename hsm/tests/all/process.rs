@@ -14,6 +14,7 @@ use hsm::protocol::{self, MAX_FRAME_BYTES, Reply, Request};
 use hsm::server::Shutdown;
 use hsm::{Config, HsmChild, HsmClient, HsmError, Timeouts};
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::wait_for;
 
 use crate::stand_in::{executable, install, write_script};
 
@@ -46,7 +47,9 @@ fn a_process_that_does_not_answer_times_out_and_its_late_answer_is_not_taken_for
     client.get_data("one").unwrap();
 
     signal(softhsm.server().id(), Signal::STOP);
-    wait_for(|| every_thread_is_stopped(softhsm.server().id()));
+    wait_for("the stop", || {
+        every_thread_is_stopped(softhsm.server().id())
+    });
     let begun = Instant::now();
     let error = client.get_data("one").unwrap_err();
     assert_eq!(
@@ -64,7 +67,9 @@ fn a_request_that_its_caller_did_not_live_to_see_is_not_carried_out_later() {
     let next = softhsm.client();
     let mut caller = greeted(&softhsm.socket());
     signal(softhsm.server().id(), Signal::STOP);
-    wait_for(|| every_thread_is_stopped(softhsm.server().id()));
+    wait_for("the stop", || {
+        every_thread_is_stopped(softhsm.server().id())
+    });
     let label = "seal-late".parse().unwrap();
     let request = protocol::encode(&Request::CreateSealKey { label }, &[]).unwrap();
     caller.write_all(&request).unwrap();
@@ -217,7 +222,9 @@ fn one_connection_too_many_is_told_so() {
         "the dta hsm process has reached its limit of 64 connections"
     );
     drop(kept);
-    wait_for(|| HsmClient::connect(&softhsm.socket()).is_ok());
+    wait_for("the socket", || {
+        HsmClient::connect(&softhsm.socket()).is_ok()
+    });
 }
 
 #[test]
@@ -280,7 +287,9 @@ fn a_server_in_this_process_stops_when_its_handle_is_dropped() {
     config.module = "/nonexistent/libpkcs11.so".into();
     let (shutdown, handle) = Shutdown::by_handle().unwrap();
     let server = std::thread::spawn(move || hsm::server::run(&config, &shutdown));
-    wait_for(|| HsmClient::connect(&softhsm.socket()).is_ok());
+    wait_for("the socket", || {
+        HsmClient::connect(&softhsm.socket()).is_ok()
+    });
     let error = HsmClient::connect(&softhsm.socket())
         .unwrap()
         .token_info()
@@ -296,7 +305,7 @@ fn sigterm_ends_the_process_and_removes_its_socket() {
     let softhsm = SoftHsm::start();
     let _idle = greeted(&softhsm.socket());
     signal(softhsm.server().id(), Signal::TERM);
-    wait_for(|| !softhsm.socket().exists());
+    wait_for("the socket's removal", || !softhsm.socket().exists());
     let error = softhsm.client().token_info().unwrap_err();
     assert!(matches!(error, HsmError::NotRunning { .. }), "{error}");
 }
@@ -429,12 +438,4 @@ fn every_thread_is_stopped(process: u32) -> bool {
     };
     let mut threads = fs::read_dir(format!("/proc/{process}/task")).unwrap();
     threads.all(|thread| is_stopped(thread.unwrap()))
-}
-
-fn wait_for(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !condition() {
-        assert!(Instant::now() < deadline, "it did not happen within 10 s");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }

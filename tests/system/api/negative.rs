@@ -4,16 +4,10 @@
 //! own id. Its clock is frozen at the vectors' time, and it uses their host and keys. The bytes go to the socket
 //! unchanged.
 
-#[allow(dead_code, reason = "some of it only makes the vectors")]
-#[path = "../../../crates/wire/tests/all/negative_requests/suite/mod.rs"]
-mod requests;
-#[allow(dead_code, reason = "some of it only makes the vectors")]
-#[path = "../../../crates/wire/tests/all/negative_tickets/suite.rs"]
-mod tickets;
-
-use requests::cases::cases;
-use requests::draft::{Draft, KEY, NOW, P256, PUBLIC_AUTHORITY, Target};
-use requests::later;
+use test_support::negative_requests::cases::cases;
+use test_support::negative_requests::draft::{Draft, KEY, NOW, P256, PUBLIC_AUTHORITY, Target};
+use test_support::negative_requests::later;
+use test_support::negative_tickets as tickets;
 use wire::keys::SigningKey;
 
 use crate::common::clock::{Clock, Monotonic};

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use test_support::full_disk::{FullDisk, NEVER};
 
-use crate::common::full_disk::{FullDisk, NEVER};
 use crate::common::process::Ran;
 use crate::reshares::reshare_faults::{Dice, Solo, long};
 

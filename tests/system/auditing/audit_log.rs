@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::json;
+use test_support::kills;
 
 use crate::common::Dta;
 use crate::common::customer::{Customer, new_identity};
-use crate::common::kills;
 
 mod smoke {
     use super::*;

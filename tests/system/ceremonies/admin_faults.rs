@@ -5,10 +5,10 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
+use test_support::full_disk::{FullDisk, NEVER};
 
 use crate::ceremonies::admin::{admin, founded, share_of};
 use crate::common::faulty_hsm::{Fault, FaultyHsm};
-use crate::common::full_disk::{FullDisk, NEVER};
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, copy_directory, write_private};
 use crate::reshares::reshare_faults::{Dice, long, moments};

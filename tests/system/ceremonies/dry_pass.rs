@@ -3,9 +3,10 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use test_support::full_disk::FullDisk;
+
 use crate::common::Dta;
 use crate::common::faulty_hsm::{Fault, FaultyHsm, objects};
-use crate::common::full_disk::FullDisk;
 use crate::common::process::Ran;
 
 /// Asserts that `cause` ended the ceremony in its HSM trial or dry pass, and that everything was undone.

@@ -7,11 +7,12 @@ use std::os::unix::net::UnixStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::common::full_disk::FullDisk;
-use crate::common::kills::Kills;
+use test_support::full_disk::FullDisk;
+use test_support::kills::Kills;
+use test_support::shims::compiled;
+
 use crate::common::process::{Server, dta as dta_binary, run};
 use crate::common::search::{Search, files_of};
-use crate::common::shims::compiled;
 use crate::common::{Dta, write_private};
 use crate::storage::secrets::share_value;
 

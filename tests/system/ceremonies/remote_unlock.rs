@@ -10,6 +10,7 @@ use ceremony::unlock::SeenFile;
 use operator_protocol::armour::Armoured;
 use operator_protocol::session::Envelope;
 use serde_json::{Value, json};
+use test_support::wait_for;
 
 use crate::common::clock::{Clock, Monotonic};
 use crate::common::process::{Ran, dta as dta_binary};
@@ -461,14 +462,6 @@ pub fn start_with_a_clock(dta: &mut Dta, monotonic: Monotonic) -> Clock {
     });
     dta.authority = Some(authority);
     clock
-}
-
-fn wait_for(what: &str, condition: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(60), "never {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
 }
 
 #[test]

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use client::mpin_id::MpinId;
 use client::{Client, Config, Source, Which};
 use serde_json::json;
+use test_support::full_disk::{SmallDisk, on_a_full_disk};
 
 use super::*;
 use crate::common::customer::Draft;
 use crate::common::evil_proxy::{EvilProxy, Mischief};
-use crate::common::full_disk::{SmallDisk, on_a_full_disk};
 use crate::common::typed::{before_and_after_sudo, on_a_read_only_disk, with_sudo};
 use crate::common::write_private;
 

@@ -114,7 +114,8 @@ pub fn compile(source: &str, library: &Path) {
 fn compile_with(source: &str, library: &Path, flags: &[&str]) {
     // A process may have loaded an earlier copy, which must not be written over.
     let _ = std::fs::remove_file(library);
-    std::fs::copy(super::shims::compiled(source, flags), library).expect("a writable directory");
+    std::fs::copy(test_support::shims::compiled(source, flags), library)
+        .expect("a writable directory");
 }
 
 /// Restarts a `dta hsm` behind the module, so that [`kill_at_work`] can see its calls.

@@ -5,12 +5,10 @@ pub mod clock;
 pub mod customer;
 pub mod evil_proxy;
 pub mod faulty_hsm;
-pub mod full_disk;
 pub mod golden;
 pub mod group;
 pub mod h2;
 pub mod http;
-pub(crate) mod kills;
 pub mod login_site;
 pub mod long_log;
 pub mod machine;
@@ -23,7 +21,6 @@ pub mod pty;
 mod replay;
 pub mod rollback;
 pub mod search;
-pub(crate) mod shims;
 pub mod typed;
 pub mod visitor;
 pub mod watched;
@@ -40,6 +37,7 @@ use ceremony::keys::{HolderSecrets, key_path};
 use clock::Clock;
 use hsm::harness::SoftHsm;
 use process::{Ran, Server, dta};
+pub use test_support::copy_directory;
 
 /// The passphrase of every test holder.
 pub const PASSPHRASE: &str = "a horse that counts to seven";
@@ -476,19 +474,4 @@ pub fn write_private(path: &Path, text: &str) {
         .unwrap_or_else(|e| panic!("{}: {e}", path.display()));
     file.write_all(text.as_bytes())
         .expect("a writable directory");
-}
-
-/// Copies a directory with everything in it.
-pub fn copy_directory(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("a writable directory");
-    for entry in std::fs::read_dir(from).expect("a readable directory") {
-        let entry = entry.expect("a readable directory");
-        let source = entry.path();
-        let target = to.join(entry.file_name());
-        if source.is_dir() {
-            copy_directory(&source, &target);
-        } else {
-            std::fs::copy(&source, &target).expect("a readable file");
-        }
-    }
 }

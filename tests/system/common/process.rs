@@ -8,6 +8,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+pub use test_support::wait_for;
+
 /// How long a process may take to start or stop on a slow, busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -258,16 +260,6 @@ pub fn children_of(parent: u32) -> Vec<u32> {
         status.contains(&format!("\nPPid:\t{parent}\n"))
     };
     ids.filter(is_child).collect()
-}
-
-/// Waits for a condition, with a timeout long enough for a slow machine.
-#[track_caller]
-pub fn wait_for(what: &str, mut come: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !come() {
-        assert!(started.elapsed() < PATIENCE, "{what} did not come");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// An unused port below the kernel's ephemeral range. Within that range, another test's connection could take it during

@@ -1,5 +1,5 @@
 /*
- * A disk that fills up. common/full_disk.rs loads it into a process with LD_PRELOAD.
+ * A disk that fills up. tests/support/src/full_disk.rs loads it into a process with LD_PRELOAD.
  *
  * DTA_DISK_HOLDS  parts of paths, separated by colons: a file is on this disk if its path contains one of them
  * DTA_DISK        a directory through which the test steers the disk:

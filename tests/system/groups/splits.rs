@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::kills;
 
 use crate::common::customer::{Customer, new_identity};
-use crate::common::kills;
 use crate::common::process::{self, Ran, wait_for};
 use crate::common::pty::{Place, Pty};
 use crate::common::typed::says;

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
+use test_support::full_disk::FullDisk;
+use test_support::kills::{KILLS_OF_ONE, Kills};
 
 use crate::common::faulty_hsm::{kill_at_work, watch_calls};
-use crate::common::full_disk::FullDisk;
-use crate::common::kills::{KILLS_OF_ONE, Kills};
 use crate::common::process::{self, Ran};
 use crate::common::seal_keys;
 use crate::reshares::reshare_faults::{Solo, long};

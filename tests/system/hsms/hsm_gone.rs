@@ -1,11 +1,11 @@
 //! A removed HSM never comes back. Once an operator confirms that, the D-TA stops waiting to destroy its keys.
 
 use hsm::harness::SoftHsm;
+use test_support::wait_for;
 
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys};
 use crate::hsms::several_hsms::urges_a_reshare;
-use crate::reshares::reshare::wait_until;
 use crate::reshares::reshare_two_hsms::{reaches, started_hsm};
 use crate::storage::forged::{forge, start_twice};
 
@@ -123,9 +123,9 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
     }
     assert_eq!(seal_keys(&second), 1);
     dta.unlock(&[1, 2]);
-    wait_until("cleared", || seal_keys(&second) == 0);
-    wait_until("logged", || count(&dta, "seal-key-destroyed") == 1);
-    wait_until("forgotten", || !doctor_warns(&dta));
+    wait_for("cleared", || seal_keys(&second) == 0);
+    wait_for("logged", || count(&dta, "seal-key-destroyed") == 1);
+    wait_for("forgotten", || !doctor_warns(&dta));
     dta.audit_verify().ok();
 }
 

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use hsm::HsmClient;
+use test_support::wait_for;
 
 use crate::common::process;
 use crate::common::{Dta, seal_keys};
-use crate::reshares::reshare::wait_until;
 use crate::reshares::reshare_room::Reshare;
 use crate::reshares::reshare_two_hsms::{gate, started_hsm};
 
@@ -59,7 +59,7 @@ fn what_a_token_says_is_in_the_making_is_destroyed_only_if_it_is_a_seal_key() {
     dta.authority.as_mut().unwrap().kill();
     dta.start_authority();
     dta.unlock(&[1, 2]);
-    wait_until("said", || {
+    wait_for("said", || {
         dta.authority_log()
             .contains("that is not a seal key's label")
     });

@@ -4,9 +4,9 @@ use std::fs;
 use std::sync::mpsc;
 
 use serde_json::json;
+use test_support::kills;
 
 use crate::api::requests::twice_with_a_long_body;
-use crate::common::kills;
 use crate::common::login_site::{DATABASE, ETC, LoginSite, PIN};
 use crate::common::process::wait_for;
 use crate::common::pty::{Place, Pty};

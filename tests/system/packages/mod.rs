@@ -9,9 +9,10 @@ mod stores;
 use std::path::Path;
 use std::process::Command;
 
+use test_support::full_disk::on_a_full_disk;
+
 use crate::common::customer::{Customer, new_identity};
 use crate::common::evil_proxy::{EvilProxy, Mischief};
-use crate::common::full_disk::on_a_full_disk;
 use crate::common::http::Connection;
 use crate::common::process::{Ran, wait_for};
 use crate::common::typed::{before_and_after_sudo, on_a_read_only_disk, says, shell, with_sudo};

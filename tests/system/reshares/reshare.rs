@@ -24,15 +24,6 @@ fn count(dta: &Dta, event: &str) -> usize {
         .count()
 }
 
-#[track_caller]
-pub fn wait_until(what: &str, ready: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !ready() {
-        assert!(started.elapsed() < Duration::from_secs(60), "not {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 mod smoke {
     use super::*;
 

@@ -10,11 +10,11 @@ use ceremony::keys::passphrase::Passphrase;
 use hsm::HsmClient;
 use hsm::harness::SoftHsm;
 use quorum::ManifestChain;
+use test_support::full_disk::FullDisk;
+use test_support::kills::{KILLS_OF_ONE, Kills};
 
 use crate::common::customer::{Customer, new_identity};
 use crate::common::faulty_hsm::{kill_at_work, watch_calls};
-use crate::common::full_disk::FullDisk;
-use crate::common::kills::{KILLS_OF_ONE, Kills};
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys, write_holder};
 use crate::reshares::reshare_two_hsms::{reaches, started_hsm};

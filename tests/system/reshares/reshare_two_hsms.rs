@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use hsm::harness::SoftHsm;
+use test_support::wait_for;
 
 use crate::common::customer::{Customer, new_identity};
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, copy_directory, seal_keys, write_private};
-use crate::reshares::reshare::{restrict, try_to_open, wait_until};
+use crate::reshares::reshare::{restrict, try_to_open};
 use crate::reshares::reshare_room::Reshare;
 
 /// Another token, with its `dta hsm`.
@@ -195,7 +196,7 @@ fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
     pair.dta.operator(&["ceremony", "reshare", "--abort"]).ok();
     assert_eq!(seal_keys(&pair.dta.hsm), 1, "the new key is gone again");
     pair.second.start_with(process::dta()).unwrap();
-    wait_until("cleared up", || seal_keys(&pair.second) == 1);
+    wait_for("cleared up", || seal_keys(&pair.second) == 1);
     pair.dta.operator(&["lock"]).ok();
     pair.dta.unlock(&[2, 3]);
     assert_eq!(pair.destroyed("uncommitted").len(), 2);
@@ -275,7 +276,7 @@ fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
         assert!(said.contains(&wanted), "{said}");
     }
     shut.store(false, Ordering::Relaxed);
-    wait_until("paid", || pair.dta.status()["owed"].is_null());
+    wait_for("paid", || pair.dta.status()["owed"].is_null());
     pair.has_one_key_each();
     assert_eq!(pair.destroyed("superseded").len(), 2);
     pair.dta.audit_verify_with("hsm2/authority.vkey").ok();
@@ -345,7 +346,7 @@ fn a_d_ta_whose_hsm_is_away_at_the_start_finds_out_later_which_node_it_is() {
     assert_eq!(list["hsms"][1]["node"], node.as_str());
     assert_eq!(list["hsms"][1]["in_use"], true, "{list}");
     // It signs the log with its own key from now on, so the first key alone does not vouch for it.
-    wait_until("signed by the second node", || {
+    wait_for("signed by the second node", || {
         pair.dta.audit_verify().code != 0
     });
     pair.dta.audit_verify_with("hsm2/authority.vkey").ok();

@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use test_support::full_disk::FullDisk;
+
 use crate::common::faulty_hsm::compile;
-use crate::common::full_disk::FullDisk;
 use crate::common::process::wait_for;
 use crate::common::typed::says;
 use crate::common::watched::{Watched, append};

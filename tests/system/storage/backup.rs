@@ -4,10 +4,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use test_support::kills::{Kills, kill_after};
+
 use crate::ceremonies::three_sets::here;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::golden::golden;
-use crate::common::kills::{Kills, kill_after};
 use crate::common::process::Ran;
 use crate::common::pty::assert_plain;
 use crate::common::{Dta, copy_directory};

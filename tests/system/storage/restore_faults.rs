@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use test_support::full_disk::{FullDisk, NEVER};
+
 use crate::common::Dta;
 use crate::common::customer::{Customer, new_identity};
 use crate::common::faulty_hsm::{Fault, FaultyHsm};
-use crate::common::full_disk::{FullDisk, NEVER};
 use crate::common::process::Ran;
 use crate::reshares::reshare_faults::{long, moments};
 use crate::storage::backup::{backup, lose_the_disk, restore_arguments};

@@ -1,7 +1,8 @@
 //! The disk was tampered with, rolled back, or the process was killed.
 
+use test_support::kills;
+
 use crate::common::customer::{Customer, new_identity};
-use crate::common::kills;
 use crate::common::{Dta, copy_directory};
 
 #[test]

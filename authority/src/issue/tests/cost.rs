@@ -1,9 +1,6 @@
 //! Guards against regressions in the cost of a request.
 #![allow(clippy::unwrap_used)]
 
-#[path = "../../../../tests/instructions/guard.rs"]
-mod instructions;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,6 +12,7 @@ use serde_json::json;
 use server_support::http::request_parts;
 use server_support::lane::{Message, Reader};
 use server_support::routes::Call;
+use test_support::instructions;
 use wire::api::{PREFER_PROOF_V2, PermitDate};
 use wire::keys::{Algorithm, SigningKey};
 use wire::sealed::RecipientKey;

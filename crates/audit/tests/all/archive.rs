@@ -8,6 +8,7 @@ use auditor::{
     ArchiveError, Archived, InclusionProof, ProveError, VerifyError, VerifyOptions, archive,
     restore_tiles, verify,
 };
+use test_support::copy_directory;
 
 use crate::common::*;
 
@@ -191,7 +192,7 @@ fn a_shard_leaves_the_log_once_it_is_old_enough_and_its_entries_stay_provable() 
     ));
     make(700, &archived[1]).unwrap();
     let changed = place.root.path().join("changed");
-    copy_dir(&archived[0].path, &changed);
+    copy_directory(&archived[0].path, &changed);
     rewrite(&changed.join("journal"), 5);
     let error = InclusionProof::make_from_shard(&place.dir(), &last, 5, &changed).unwrap_err();
     assert!(

@@ -14,6 +14,7 @@ use audit::{
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tempfile::TempDir;
+use test_support::copy_directory;
 
 /// 2026-11-20T18:48:00.123Z.
 pub const NOON: u64 = 1_795_200_480_123;
@@ -194,7 +195,7 @@ impl Place {
             options: self.options.clone(),
             ..Self::new()
         };
-        copy_dir(&self.dir(), &copy.dir());
+        copy_directory(&self.dir(), &copy.dir());
         copy
     }
 
@@ -213,18 +214,6 @@ impl Place {
         }
         drop(log);
         place
-    }
-}
-
-pub fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for file in fs::read_dir(from).unwrap() {
-        let file = file.unwrap();
-        let copy = to.join(file.file_name());
-        match file.file_type().unwrap().is_dir() {
-            true => copy_dir(&file.path(), &copy),
-            false => drop(fs::copy(file.path(), copy).unwrap()),
-        }
     }
 }
 

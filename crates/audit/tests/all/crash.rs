@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use audit::{Event, Log, Options};
 use auditor::{VerifyOptions, verify};
+use test_support::kills::{kill_after, moments};
 
 use crate::common::*;
-use crate::kills::{kill_after, moments};
 
 /// The environment variable that makes [`child`] run. It holds the log's directory.
 const CHILD: &str = "DTA_TEST_AUDIT_CRASH";

@@ -4,6 +4,7 @@ use std::fs;
 use std::ops::ControlFlow;
 
 use audit::{Log, Read, TileError};
+use test_support::copy_directory;
 
 use crate::common::*;
 
@@ -34,14 +35,14 @@ fn an_excerpt_takes_neither_entries_nor_hashes_from_a_fork() {
     let log = place.open_settled();
     assert!(matches!(read(&log), (Ok(Read::Until(15)), 15)));
 
-    copy_dir(&fork.path("tile/entries"), &place.path("tile/entries"));
+    copy_directory(&fork.path("tile/entries"), &place.path("tile/entries"));
     assert!(matches!(
         read(&log),
         (Err(TileError::Entry { index: 0, .. }), 0)
     ));
 
     // Now the entries match their hashes, and only the root tells.
-    copy_dir(&fork.path("tile"), &place.path("tile"));
+    copy_directory(&fork.path("tile"), &place.path("tile"));
     assert!(matches!(read(&log), (Err(TileError::Differ { .. }), 0)));
     assert!(matches!(
         log.excerpt().prove(5),

@@ -188,7 +188,9 @@ impl Faulty {
 
 fn shim() -> &'static Path {
     static SHIM: OnceLock<PathBuf> = OnceLock::new();
-    SHIM.get_or_init(|| crate::shims::compiled("tests/faults/shim.c", &["-Wall", "-Werror"]))
+    SHIM.get_or_init(|| {
+        test_support::shims::compiled("crates/audit/tests/faults/shim.c", &["-Wall", "-Werror"])
+    })
 }
 
 fn created() -> Place {

@@ -8,6 +8,7 @@ use auditor::{
     SignedEntries, VerifiedEntries, VerifyError, VerifyOptions, VerifyReport, anchored_checkpoint,
     verify,
 };
+use test_support::copy_directory;
 
 use crate::common::*;
 
@@ -42,7 +43,7 @@ fn a_forked_checkpoint_is_noticed_without_the_closed_shard() {
 
     // Wrong tiles do not hide the fork behind a lesser fault.
     let damaged = place.copy();
-    copy_dir(&Place::short_fork().path("tile"), &damaged.path("tile"));
+    copy_directory(&Place::short_fork().path("tile"), &damaged.path("tile"));
     let error = check(&damaged.dir(), &place.node, None).unwrap_err();
     assert!(
         matches!(error, VerifyError::ArchivedTile(TileError::Differ { .. })),
@@ -140,7 +141,7 @@ fn a_tile_that_was_made_to_fit_the_hsms_checkpoint_is_not_believed() {
             matches!(error, OpenError::Tiles(TileError::Differ { .. })),
             "{tiles:?}: {error}"
         );
-        copy_dir(&good.path("tile"), &place.path("tile"));
+        copy_directory(&good.path("tile"), &place.path("tile"));
     }
     assert!(matches!(refusal(), OpenError::Differs { size: 1, .. }));
 }
@@ -150,7 +151,7 @@ fn a_start_does_not_build_on_the_tiles_of_a_fork() {
     let place = Place::short();
     let fork = Place::short_fork();
     for folder in ["tile/entries", "tile"] {
-        copy_dir(&fork.path(folder), &place.path(folder));
+        copy_directory(&fork.path(folder), &place.path(folder));
         let error = check(&place.dir(), &place.node, None).unwrap_err();
         assert!(matches!(error, VerifyError::Tile(_)), "{error}");
 

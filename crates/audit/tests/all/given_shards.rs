@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use audit::Log;
 use auditor::{Entries, SignedEntries, VerifyError, VerifyOptions, VerifyReport, verify};
+use test_support::copy_directory;
 
 use crate::common::*;
 
@@ -30,7 +31,7 @@ fn world() -> (Place, PathBuf) {
     rotated(&place, &log, 300, 400);
     drop(log);
     let archived = place.root.path().join("archived");
-    copy_dir(&place.path("shards/000000000000"), &archived);
+    copy_directory(&place.path("shards/000000000000"), &archived);
     (place, archived)
 }
 
@@ -175,7 +176,7 @@ fn the_checkpoint_of_a_given_shard_is_not_another_one() {
 fn a_given_shard_is_neither_shorter_nor_longer_than_the_logs_own() {
     let place = Place::short();
     let given = place.root.path().join("given");
-    copy_dir(&place.path(CLOSED), &given);
+    copy_directory(&place.path(CLOSED), &given);
     check(&place, &[&given]).unwrap();
 
     let good = fs::read(given.join("journal")).unwrap();

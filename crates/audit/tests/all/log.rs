@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use audit::{AppendError, Event, Hex, Log, LogState, OpenError, Options, Receipt, RotateError};
+use test_support::copy_directory;
 
 use crate::common;
 use crate::common::*;
@@ -375,7 +376,7 @@ fn a_cut_log_is_refused_by_its_checkpoint_and_by_its_anchor() {
     );
 
     // Roll back the whole directory, with its own valid checkpoint. Only the anchor can reveal that.
-    copy_dir(&earlier.dir(), &place.dir());
+    copy_directory(&earlier.dir(), &place.dir());
     let error = place.open().unwrap_err();
     assert!(
         matches!(
@@ -416,7 +417,7 @@ fn a_rewritten_log_is_refused_by_its_anchor() {
     log.append_blocking(client_share(9)).unwrap();
     other.checkpoint(&log);
     drop(log);
-    copy_dir(&other.dir(), &place.dir());
+    copy_directory(&other.dir(), &place.dir());
     let error = place.open().unwrap_err();
     assert!(
         error

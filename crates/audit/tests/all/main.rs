@@ -16,8 +16,6 @@ mod history;
 mod hsm_gone;
 mod hsms;
 mod keys;
-#[path = "../../../../tests/system/common/kills.rs"]
-mod kills;
 mod log;
 mod log_key;
 mod made_up;
@@ -34,8 +32,6 @@ mod revocations;
 mod rewritten;
 mod schema;
 mod shards;
-#[path = "../../../../tests/system/common/shims.rs"]
-mod shims;
 mod splits;
 mod tamper;
 mod tickets;

@@ -1,6 +1,7 @@
 //! A mirror is verified, and says whether it continues the mirror before it.
 
 use auditor::{ArchiveError, Mirrored, mirror};
+use test_support::copy_directory;
 
 use crate::common::*;
 
@@ -24,7 +25,7 @@ fn a_rewritten_log_is_not_mirrored_from_scratch() {
     let log = Place::short();
     let none = Place::new();
     let damaged = log.copy();
-    copy_dir(&Place::short_fork().path("tile"), &damaged.path("tile"));
+    copy_directory(&Place::short_fork().path("tile"), &damaged.path("tile"));
 
     for earlier in [&none, &damaged] {
         run(&log, earlier).unwrap();

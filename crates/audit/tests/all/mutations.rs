@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use auditor::{VerifyOptions, verify};
+use test_support::copy_directory;
 
 use crate::common::*;
 
@@ -181,7 +182,7 @@ fn a_folder_that_is_gone_doubled_or_renamed_is_noticed() {
             let copy = place.copy();
             let other = copy.path("shards").join(name);
             match is_doubled {
-                true => copy_dir(&copy.path(shard), &other),
+                true => copy_directory(&copy.path(shard), &other),
                 false => fs::rename(copy.path(shard), &other).unwrap(),
             }
             let said = check(&copy).unwrap_err().to_string();

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use audit::{Checkpoint, Event, Hex, Log, OpenError, Options, Period, Set, ShardPolicy};
 use auditor::{ConsistencyProof, InclusionProof, VerifyOptions, VerifyReport, verify};
+use test_support::copy_directory;
+use test_support::kills::{kill_after, moments};
 
 use crate::common::*;
-use crate::kills::{kill_after, moments};
 
 fn check(directory: &Path, place: &Place) -> VerifyReport {
     verify(directory, &place.node.key, VerifyOptions::default()).unwrap()
@@ -55,7 +56,7 @@ fn a_chain_of_shards_verifies_as_one_log_and_each_shard_by_itself() {
     assert_eq!(checkpoint, checkpoints[1].note());
 
     let away = place.root.path().join("away");
-    copy_dir(&shard(&place, 300), &away);
+    copy_directory(&shard(&place, 300), &away);
     let report = check(&away, &place);
     assert_eq!((report.begin, report.size, report.signed), (300, 310, 310));
     assert_eq!(check(&shard(&place, 0), &place).size, 300);
@@ -385,7 +386,7 @@ fn just_closed(place: &Place) -> (Log, Vec<Vec<u8>>) {
     // After this checkpoint no order for tiles is left, even if the rotation was tried twice.
     place.checkpoint(&log);
     fs::remove_dir_all(place.path("tile")).unwrap();
-    copy_dir(&earlier.path("tile"), &place.path("tile"));
+    copy_directory(&earlier.path("tile"), &place.path("tile"));
     (log, keepsakes)
 }
 

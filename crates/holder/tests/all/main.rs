@@ -7,8 +7,6 @@ mod sessions;
 #[allow(dead_code, reason = "only the tests of `control` use all of it")]
 #[path = "../../../operator-protocol/tests/all/site.rs"]
 mod site;
-#[path = "../../../operator-protocol/tests/all/valid.rs"]
-mod valid;
 
 use std::path::Path;
 

@@ -8,9 +8,10 @@ use holder::reshare::{Part, Proposed, UnheardPart, examine, vet};
 use holder::session::Seen;
 use operator_protocol::holder::PLAIN;
 use quorum::{Epoch, SetId, SetKind, Share, Threshold};
+use test_support::assert_refused;
+use test_support::valid::Valid;
 
 use crate::site::*;
-use crate::valid::{Valid, assert_refused};
 use crate::{opened, secrets};
 
 #[test]

@@ -5,9 +5,10 @@ use holder::person::FalseEntry;
 use holder::session::{Asked, Question, RosterChange, Seen, examine, recognise, recognise_signer};
 use operator_protocol::session::{Checkpoint, SessionPurpose, SignedSession};
 use quorum::{Epoch, ManifestChain, ManifestHash, SetId, SetKind, Share, Timestamp};
+use test_support::assert_refused;
+use test_support::valid::{Valid, put};
 
 use crate::site::*;
-use crate::valid::{Valid, assert_refused, put};
 use crate::{opened, secrets};
 
 #[test]

@@ -8,9 +8,10 @@ use operator_protocol::change::{ChangePlan, ChangeRequest, examine};
 use operator_protocol::plan::{HsmPlan, PlannedChange};
 use operator_protocol::session::SessionPurpose;
 use quorum::{CheckValue, Manifest, ManifestHash, SetKind, Threshold};
+use test_support::assert_refused;
+use test_support::valid::{Valid, put};
 
 use crate::site::*;
-use crate::valid::{Valid, assert_refused, put};
 
 #[test]
 fn a_proposal_is_bound_to_its_node_session_plan_and_approvals() {

@@ -7,4 +7,3 @@ mod people;
 mod reshares;
 mod sessions;
 mod site;
-mod valid;

@@ -7,9 +7,10 @@ use operator_protocol::words::Typed;
 use quorum::{Epoch, SetKind};
 use state::{Genesis, KHsm, SealContext, SealingKey, StateDir, Wrap};
 use tempfile::TempDir;
+use test_support::assert_refused;
+use test_support::valid::Valid;
 
 use crate::site::*;
-use crate::valid::{Valid, assert_refused};
 
 #[test]
 fn a_holder_of_a_kept_set_is_recognised_by_name_key_or_recipient() {

@@ -11,11 +11,12 @@ use operator_protocol::change::reshare::{
 };
 use operator_protocol::confirmation::SetConfirmation;
 use quorum::{Manifest, ManifestSignature, SetKind, Share, Version1};
+use test_support::assert_refused;
+use test_support::valid::{Valid, put};
 
 use crate::changes::other_manifest;
 use crate::sessions::{SECOND, envelope};
 use crate::site::*;
-use crate::valid::{Valid, assert_refused, put};
 
 #[test]
 fn nothing_is_dealt_on_the_approvals_of_another_plan() {

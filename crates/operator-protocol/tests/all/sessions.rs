@@ -7,9 +7,10 @@ use operator_protocol::session::{
     QuorumSession, SessionPurpose, SignedSession, sealing,
 };
 use quorum::{Share, Version1};
+use test_support::assert_refused;
+use test_support::valid::Valid;
 
 use crate::site::*;
-use crate::valid::{Valid, assert_refused};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 

@@ -5,16 +5,13 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "../../../../tests/system/common/kills.rs"]
-mod kills;
-
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use kills::{Kills, kill_after};
+use test_support::kills::{Kills, kill_after};
 
 use crate::testing::{World, customer, now, signing_key};
 use crate::{

@@ -1,10 +1,8 @@
 //! Guards against regressions in the cost of a login.
 
-#[path = "../../../../tests/instructions/guard.rs"]
-mod instructions;
-
 use base::Hex;
 use sql::harness::Traffic;
+use test_support::instructions;
 
 use super::site::{code_at, new_browser, request_form};
 use super::world::{RIGHT, SIGN_IN, World};

@@ -1,27 +1,22 @@
 //! Guards against regressions in cost, for the unit tests of the authority and of the login. It counts instructions,
 //! because timings are noisy on a shared machine.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::{env, fs};
 
 /// The lowest count of this many rounds is taken. The other rounds may fill a table or seed a generator.
-pub(crate) const ROUNDS: usize = 4;
+pub const ROUNDS: usize = 4;
 
 /// Runs the ignored test `child` under Valgrind, and compares its counts with the recorded ones. It must call
 /// [`counted`] [`ROUNDS`] times for each name, in this order.
-pub(crate) fn guard(child: &str, names: &[&'static str]) -> BTreeMap<&'static str, u64> {
+pub fn guard(child: &str, names: &[&'static str]) -> BTreeMap<&'static str, u64> {
     let counts = count(child, names);
     // Other settings of the compiler give other counts.
     if option_env!("DTA_CHECKED_BUILD").is_none() {
         return counts;
     }
-    let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
-        .ancestors()
-        .map(|root| root.join("tests/instructions.toml"))
-        .find(|file| file.exists())
-        .unwrap();
+    let file = crate::workspace_path("tests/instructions.toml");
     let mut figures: BTreeMap<String, BTreeMap<String, u64>> =
         toml::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
     if env::var_os("DTA_UPDATE_GOLDEN").is_some() {
@@ -43,7 +38,7 @@ pub(crate) fn guard(child: &str, names: &[&'static str]) -> BTreeMap<&'static st
     counts
 }
 
-pub(crate) fn counted<T>(work: impl FnOnce() -> T) -> T {
+pub fn counted<T>(work: impl FnOnce() -> T) -> T {
     dump();
     let result = work();
     dump();

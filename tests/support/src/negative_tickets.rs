@@ -5,24 +5,23 @@ use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 use wire::keys::SigningKey;
 
-pub(crate) const NOW: u64 = 1_795_200_000;
-pub(crate) const ID: &str = "aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00";
+pub const NOW: u64 = 1_795_200_000;
+pub const ID: &str = "aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00";
 /// RFC 9421 appendix B.1.4, `test-key-ed25519`.
-pub(crate) const KEY: &str = "-----BEGIN PRIVATE KEY-----
+pub const KEY: &str = "-----BEGIN PRIVATE KEY-----
 MC4CAQAwBQYDK2VwBCIEIJ+DYvh6SEqVTm50DFtMDoQikTmiCqirVv9mWG9qfSnF
 -----END PRIVATE KEY-----
 ";
 /// RFC 9421 appendix B.1.3, `test-key-ecc-p256`: registered for the same customer.
-pub(crate) const P256: &str = "-----BEGIN PUBLIC KEY-----
+pub const P256: &str = "-----BEGIN PUBLIC KEY-----
 MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEqIVYZVLCrPZHGHjP17CTW0/+D9Lf
 w0EkjqF7xB4FivAxzic30tMM4GF+hR6Dxh71Z50VGGdldkkDXZCnTNnoXQ==
 -----END PUBLIC KEY-----
 ";
-pub(crate) const HEADER: &str =
-    r#"{"alg":"EdDSA","kid":"NFcWBst6DXG-N35nHdzMri","typ":"dta-ticket+jwt"}"#;
+pub const HEADER: &str = r#"{"alg":"EdDSA","kid":"NFcWBst6DXG-N35nHdzMri","typ":"dta-ticket+jwt"}"#;
 
 /// The claims of a good ticket for a client share at this D-TA.
-pub(crate) fn claims(authority_id: &str) -> String {
+pub fn claims(authority_id: &str) -> String {
     format!(
         r#"{{"aud":"{authority_id}","cnf":{{"jkt":"giQqigT_IKcuzHl0FVJ3k5ts3_TWNAxvsC08UZsfcM8"}},"exp":1795200120,"iss":"acme","jti":"BwcHBwcHBwcHBwcHBwcHBw","op":"client-share","sub":"{}"}}"#,
         "5a".repeat(32)
@@ -31,25 +30,25 @@ pub(crate) fn claims(authority_id: &str) -> String {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Case {
-    pub(crate) name: String,
-    pub(crate) expect: String,
+pub struct Case {
+    pub name: String,
+    pub expect: String,
     /// A substring of the expected detail.
-    pub(crate) detail: String,
-    pub(crate) request: Message,
+    pub detail: String,
+    pub request: Message,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Message {
-    pub(crate) path: String,
+pub struct Message {
+    pub path: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) query: Option<String>,
-    pub(crate) headers: Vec<(String, String)>,
+    pub query: Option<String>,
+    pub headers: Vec<(String, String)>,
 }
 
 impl Message {
-    pub(crate) fn with(ticket: &str) -> Message {
+    pub fn with(ticket: &str) -> Message {
         let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         Message {
             path: "/v1/client-shares".into(),
@@ -67,7 +66,7 @@ impl Message {
 }
 
 /// Signs a ticket with any header and claims.
-pub(crate) fn sign(header: &str, claims: &str) -> String {
+pub fn sign(header: &str, claims: &str) -> String {
     let part = |text: &str| URL_SAFE_NO_PAD.encode(text);
     let signed = format!("{}.{}", part(header), part(claims));
     let signature = SigningKey::from_pem(KEY)
@@ -137,7 +136,7 @@ impl Cases {
 const M: &str = "malformed";
 
 /// The whole suite, made for this D-TA.
-pub(crate) fn cases(authority_id: &str) -> Vec<Case> {
+pub fn cases(authority_id: &str) -> Vec<Case> {
     let mut cases = Cases {
         authority_id: authority_id.into(),
         claims: claims(authority_id),

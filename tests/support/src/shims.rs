@@ -1,26 +1,21 @@
 //! Libraries that a test preloads to make system calls fail. Shared by the tests of all crates.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs::{self, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
-/// Compiles `source`, whose path counts from the crate under test or from the workspace, and returns the library.
-pub(crate) fn compiled(source: &str, flags: &[&str]) -> PathBuf {
-    let roots = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
-    let source = roots
-        .map(|root| root.join(source))
-        .find(|path| path.exists())
-        .expect(source);
+/// Compiles `source`, whose path is relative to the workspace, and returns the library.
+pub fn compiled(source: &str, flags: &[&str]) -> PathBuf {
+    let source = crate::workspace_path(source);
 
     // `test.sh` gives each run an empty directory. Its path has no space, which LD_PRELOAD would take for a separator.
     let of_this_run = std::env::var_os("DTA_TEST_TEMPLATES").map(PathBuf::from);
+    let test_program = std::env::current_exe().unwrap();
     let directory = of_this_run
         .as_deref()
-        .unwrap_or(Path::new(env!("CARGO_TARGET_TMPDIR")));
+        .unwrap_or(test_program.parent().unwrap());
     let mut variant = DefaultHasher::new();
     (&source, flags).hash(&mut variant);
     let library = directory.join(format!("shim-{:x}.so", variant.finish()));

@@ -2,8 +2,7 @@
 //!
 //! [`Kills`] is for work that ends, and [`moments`] for a process that works until it is killed.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
-#![allow(dead_code, reason = "each test program uses a part")]
+#![allow(clippy::print_stdout)]
 
 use std::ops::Range;
 use std::process::Child;
@@ -13,11 +12,11 @@ use std::time::{Duration, Instant};
 const LONGEST: Duration = Duration::from_secs(60);
 
 /// After so many kills a new D-TA takes over. One with hundreds of ceremonies is like no real one, and slow.
-pub(crate) const KILLS_OF_ONE: usize = 100;
+pub const KILLS_OF_ONE: usize = 100;
 
 /// Kills some runs before their work is done and some after, on a machine of any speed. There are 10 kills, or 1,000
 /// with `DTA_TEST_LONG`, and more until both cases have occurred.
-pub(crate) struct Kills {
+pub struct Kills {
     /// The upper bound for the next delay.
     within: Duration,
     before: usize,
@@ -26,7 +25,7 @@ pub(crate) struct Kills {
 
 impl Kills {
     /// For work that takes about `usual`. A wrong guess only costs a few extra kills.
-    pub(crate) fn within(usual: Duration) -> Self {
+    pub fn within(usual: Duration) -> Self {
         Self {
             within: usual,
             before: 0,
@@ -35,7 +34,11 @@ impl Kills {
     }
 
     /// How long the next process may live. `None` once there have been enough early and late kills.
-    pub(crate) fn next(&mut self) -> Option<Duration> {
+    #[allow(
+        clippy::should_implement_trait,
+        reason = "a `for` loop could not call `fell`"
+    )]
+    pub fn next(&mut self) -> Option<Duration> {
         let enough = rounds(10, 1_000);
         let Self { before, after, .. } = *self;
         if before + after >= enough && before > 0 && after > 0 {
@@ -51,7 +54,7 @@ impl Kills {
 
     /// Records whether the last kill was early or late. After a late kill the next tends to come sooner, and after an
     /// early one later.
-    pub(crate) fn fell(&mut self, done: bool) {
+    pub fn fell(&mut self, done: bool) {
         let (side, times) = match done {
             true => (&mut self.after, 0.8),
             false => (&mut self.before, 1.25),
@@ -63,7 +66,7 @@ impl Kills {
 }
 
 /// The delays of `usual` kills, or of `long` with `DTA_TEST_LONG`. Each is within these milliseconds.
-pub(crate) fn moments(
+pub fn moments(
     usual: usize,
     long: usize,
     millis: Range<u64>,
@@ -74,7 +77,7 @@ pub(crate) fn moments(
 }
 
 /// A random delay. No seed could repeat a kill, so a failed test shows the delay itself.
-pub(crate) fn moment(within: Duration) -> Duration {
+pub fn moment(within: Duration) -> Duration {
     let part = f64::from(getrandom::u32().unwrap()) / f64::from(u32::MAX);
     let delay = within.mul_f64(part);
     println!("a kill at {delay:?} of {within:?}");
@@ -90,7 +93,7 @@ fn rounds(usual: usize, long: usize) -> usize {
 }
 
 /// Kills the child after `delay` unless it has already exited, and waits for it.
-pub(crate) fn kill_after(child: &mut Child, delay: Duration) {
+pub fn kill_after(child: &mut Child, delay: Duration) {
     let until = Instant::now() + delay;
     while Instant::now() < until && child.try_wait().unwrap().is_none() {
         std::thread::sleep(Duration::from_micros(200));

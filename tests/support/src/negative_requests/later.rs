@@ -8,7 +8,7 @@ use super::draft::{Draft, Message, P256, Target};
 /// The order of the P-256 group.
 const ORDER: &str = "ffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551";
 
-pub(crate) fn later(c: &mut Cases) {
+pub fn later(c: &mut Cases) {
     let Target {
         authority_id,
         p256_signature,
@@ -51,14 +51,14 @@ pub(crate) fn later(c: &mut Cases) {
 }
 
 /// The good request for the registered P-256 key, with this signature.
-pub(crate) fn signed_by_p256(authority_id: &str, signature: &[u8]) -> Message {
+pub fn signed_by_p256(authority_id: &str, signature: &[u8]) -> Message {
     let mut message = for_p256(authority_id).sign();
     message.signature(|bytes| *bytes = signature.to_vec());
     message
 }
 
 /// The good request for the P-256 key, before signing.
-pub(crate) fn for_p256(authority_id: &str) -> Draft {
+pub fn for_p256(authority_id: &str) -> Draft {
     let mut draft = Draft::new(authority_id);
     let keyid = VerifyingKey::from_pem(P256).unwrap().keyid();
     draft.set(&format!("keyid=\"{keyid}\""));

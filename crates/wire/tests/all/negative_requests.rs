@@ -5,18 +5,17 @@
 //! *valid* over the weaker coverage. `DTA_WRITE_VECTORS=1 cargo test -p wire --test all negative_requests` regenerates the
 //! file.
 
-mod suite;
-
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use test_support::negative_requests::cases::{Case, cases};
+use test_support::negative_requests::draft::{
+    Draft, ID, KEY, Message, NOW, P256, PUBLIC_AUTHORITY, Target,
+};
+use test_support::negative_requests::later;
 use wire::ProblemType;
 use wire::keys::{SigningKey, VerifyingKey};
 use wire::signature::{Content, Expected, RequestParts, verify_head, verify_request};
-
-use self::suite::cases::{Case, cases};
-use self::suite::draft::{Draft, ID, KEY, Message, NOW, P256, PUBLIC_AUTHORITY, Target};
-use self::suite::later;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,9 +1,9 @@
 //! Builds the suite's requests for any D-TA: the one in the vectors, or a live one in `tests/system`.
 
-pub(crate) mod cases;
+pub mod cases;
 mod content;
 mod coverage;
-pub(crate) mod draft;
+pub mod draft;
 mod forgeries;
-pub(crate) mod later;
+pub mod later;
 mod shape;

@@ -4,16 +4,15 @@
 //! is a good ticket with one change. Where the attack allows, the signature is *valid* for what is sent.
 //! `DTA_WRITE_VECTORS=1 cargo test -p wire --test all negative_tickets` regenerates the file.
 
-mod suite;
-
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use test_support::negative_tickets::{
+    Case, HEADER, ID, KEY, Message, NOW, P256, cases, claims, sign,
+};
 use wire::keys::{SigningKey, VerifyingKey};
 use wire::signature::{Expected, RequestParts};
 use wire::ticket::verify_ticket;
-
-use self::suite::{Case, HEADER, ID, KEY, Message, NOW, P256, cases, claims, sign};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,12 +1,14 @@
-//! Spoils a valid input in one point at a time. The tests of `holder` use this file too.
+//! Spoils a valid input in one point at a time.
 
 use std::fmt::Display;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::assert_refused;
+
 /// An input, and a check that has accepted it.
-pub(crate) struct Valid<'a, T> {
+pub struct Valid<'a, T> {
     input: T,
     check: Box<Check<'a, T>>,
 }
@@ -15,10 +17,7 @@ type Check<'a, T> = dyn Fn(&T) -> Result<(), String> + 'a;
 
 impl<'a, T: Clone + 'a> Valid<'a, T> {
     #[track_caller]
-    pub(crate) fn new<U: 'a, E: Display + 'a>(
-        input: T,
-        check: impl Fn(&T) -> Result<U, E> + 'a,
-    ) -> Self {
+    pub fn new<U: 'a, E: Display + 'a>(input: T, check: impl Fn(&T) -> Result<U, E> + 'a) -> Self {
         let check = move |input: &T| check(input).map(drop).map_err(|error| error.to_string());
         assert_eq!(check(&input), Ok(()));
         Self {
@@ -29,26 +28,15 @@ impl<'a, T: Clone + 'a> Valid<'a, T> {
 
     /// Asserts that the check refuses a changed copy of the input, and gives this reason.
     #[track_caller]
-    pub(crate) fn but(&self, reason: &str, change: impl FnOnce(&mut T)) {
+    pub fn but(&self, reason: &str, change: impl FnOnce(&mut T)) {
         let mut input = self.input.clone();
         change(&mut input);
         assert_refused((self.check)(&input), reason);
     }
 }
 
-#[track_caller]
-pub(crate) fn assert_refused<U>(outcome: Result<U, impl Display>, reason: &str) {
-    let Err(error) = outcome else {
-        panic!("accepted, instead of: {reason}");
-    };
-    assert!(
-        error.to_string().contains(reason),
-        "{error}\ninstead of: {reason}"
-    );
-}
-
 /// Replaces a private field, which a JSON pointer names.
-pub(crate) fn put<T: Serialize + DeserializeOwned>(
+pub fn put<T: Serialize + DeserializeOwned>(
     document: &mut T,
     pointer: &str,
     value: impl Serialize,

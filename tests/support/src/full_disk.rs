@@ -2,7 +2,6 @@
 //!
 //! [`FullDisk`] fails an exact write of a process that the test starts. A real file system cannot do that, but it also
 //! reaches code in the test's own process ([`SmallDisk`]) and every program of a script ([`on_a_full_disk`]).
-#![allow(dead_code, reason = "each test program uses a part")]
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};

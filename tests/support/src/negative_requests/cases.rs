@@ -7,21 +7,21 @@ use super::{content, coverage, forgeries, later, shape};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Case {
-    pub(crate) name: String,
-    pub(crate) expect: String,
+pub struct Case {
+    pub name: String,
+    pub expect: String,
     /// A substring of the expected detail.
-    pub(crate) detail: String,
-    pub(crate) request: Message,
+    pub detail: String,
+    pub request: Message,
 }
 
-pub(crate) struct Cases {
-    pub(crate) target: Target,
+pub struct Cases {
+    pub target: Target,
     cases: Vec<Case>,
 }
 
 impl Cases {
-    pub(crate) fn add(&mut self, name: &str, expect: &str, detail: &str, request: Message) {
+    pub fn add(&mut self, name: &str, expect: &str, detail: &str, request: Message) {
         self.cases.push(Case {
             name: name.into(),
             expect: expect.into(),
@@ -31,7 +31,7 @@ impl Cases {
     }
 
     /// A change before signing: the signature is valid for what is sent.
-    pub(crate) fn before(
+    pub fn before(
         &mut self,
         name: &str,
         expect: &str,
@@ -44,7 +44,7 @@ impl Cases {
     }
 
     /// A change after signing.
-    pub(crate) fn after(
+    pub fn after(
         &mut self,
         name: &str,
         expect: &str,
@@ -58,7 +58,7 @@ impl Cases {
 }
 
 /// The whole suite, made for this D-TA.
-pub(crate) fn cases(target: Target) -> Vec<Case> {
+pub fn cases(target: Target) -> Vec<Case> {
     let mut cases = Cases {
         target,
         cases: Vec::new(),

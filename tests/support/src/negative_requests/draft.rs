@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 use wire::keys::SigningKey;
 use wire::signature::content_digest;
 
-pub(crate) const NOW: u64 = 1_795_200_000;
-pub(crate) const PUBLIC_AUTHORITY: &str = "dta.example";
-pub(crate) const ID: &str = "aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00";
+pub const NOW: u64 = 1_795_200_000;
+pub const PUBLIC_AUTHORITY: &str = "dta.example";
+pub const ID: &str = "aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00aa00";
 /// RFC 9421 appendix B.1.4, `test-key-ed25519`.
-pub(crate) const KEY: &str = "-----BEGIN PRIVATE KEY-----
+pub const KEY: &str = "-----BEGIN PRIVATE KEY-----
 MC4CAQAwBQYDK2VwBCIEIJ+DYvh6SEqVTm50DFtMDoQikTmiCqirVv9mWG9qfSnF
 -----END PRIVATE KEY-----
 ";
 /// RFC 9421 appendix B.1.3, `test-key-ecc-p256`: registered here too.
-pub(crate) const P256: &str = "-----BEGIN PUBLIC KEY-----
+pub const P256: &str = "-----BEGIN PUBLIC KEY-----
 MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEqIVYZVLCrPZHGHjP17CTW0/+D9Lf
 w0EkjqF7xB4FivAxzic30tMM4GF+hR6Dxh71Z50VGGdldkkDXZCnTNnoXQ==
 -----END PUBLIC KEY-----
@@ -27,14 +27,14 @@ const P256_SIGNATURE: &str = "5d8137d638c8483c95b965583270563bb848116c1cea8cead6
 
 /// The D-TA that the requests are made for. The time, host and keys come from the vectors.
 #[derive(Clone, Debug)]
-pub(crate) struct Target {
-    pub(crate) authority_id: String,
+pub struct Target {
+    pub authority_id: String,
     /// A valid signature by `P256` over this D-TA's good request: `r || s` in hex.
-    pub(crate) p256_signature: String,
+    pub p256_signature: String,
 }
 
 impl Target {
-    pub(crate) fn of_the_vectors() -> Target {
+    pub fn of_the_vectors() -> Target {
         Target {
             authority_id: ID.into(),
             p256_signature: P256_SIGNATURE.into(),
@@ -44,17 +44,17 @@ impl Target {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Message {
-    pub(crate) method: String,
-    pub(crate) path: String,
+pub struct Message {
+    pub method: String,
+    pub path: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) query: Option<String>,
-    pub(crate) headers: Vec<(String, String)>,
-    pub(crate) body: String,
+    pub query: Option<String>,
+    pub headers: Vec<(String, String)>,
+    pub body: String,
 }
 
 impl Message {
-    pub(crate) fn header(&mut self, name: &str) -> &mut String {
+    pub fn header(&mut self, name: &str) -> &mut String {
         &mut self
             .headers
             .iter_mut()
@@ -63,22 +63,22 @@ impl Message {
             .1
     }
 
-    pub(crate) fn remove(&mut self, name: &str) {
+    pub fn remove(&mut self, name: &str) {
         self.headers.retain(|(found, _)| found != name);
     }
 
-    pub(crate) fn add(&mut self, name: &str, value: &str) {
+    pub fn add(&mut self, name: &str, value: &str) {
         self.headers.push((name.into(), value.into()));
     }
 
-    pub(crate) fn replace(&mut self, name: &str, from: &str, to: &str) {
+    pub fn replace(&mut self, name: &str, from: &str, to: &str) {
         let value = self.header(name);
         assert!(value.contains(from), "{value} has no {from}");
         *value = value.replace(from, to);
     }
 
     /// Alters the bytes of the signature.
-    pub(crate) fn signature(&mut self, change: impl FnOnce(&mut Vec<u8>)) {
+    pub fn signature(&mut self, change: impl FnOnce(&mut Vec<u8>)) {
         let value = self.header("signature");
         let mut bytes = STANDARD
             .decode(value.trim_start_matches("dta=:").trim_end_matches(':'))
@@ -89,15 +89,15 @@ impl Message {
 }
 
 /// An unsigned request, for a signer that signs whatever it is told.
-pub(crate) struct Draft {
-    pub(crate) message: Message,
-    pub(crate) authority: String,
-    pub(crate) components: Vec<String>,
-    pub(crate) parameters: Vec<String>,
+pub struct Draft {
+    pub message: Message,
+    pub authority: String,
+    pub components: Vec<String>,
+    pub parameters: Vec<String>,
 }
 
 impl Draft {
-    pub(crate) fn new(authority_id: &str) -> Draft {
+    pub fn new(authority_id: &str) -> Draft {
         let body = format!("{{\"identity\":\"{}\"}}", "5a".repeat(32));
         let key = SigningKey::from_pem(KEY).unwrap().verifying_key().keyid();
         let quoted = |name: &&str| format!("\"{name}\"");
@@ -127,23 +127,23 @@ impl Draft {
         }
     }
 
-    pub(crate) fn set(&mut self, parameter: &str) {
+    pub fn set(&mut self, parameter: &str) {
         let name = parameter.split_inclusive('=').next().unwrap();
         let found = self.parameters.iter_mut().find(|old| old.starts_with(name));
         *found.unwrap() = parameter.to_owned();
     }
 
-    pub(crate) fn forget(&mut self, name: &str) {
+    pub fn forget(&mut self, name: &str) {
         self.parameters
             .retain(|parameter| !parameter.starts_with(&format!("{name}=")));
     }
 
-    pub(crate) fn uncover(&mut self, name: &str) {
+    pub fn uncover(&mut self, name: &str) {
         self.components
             .retain(|component| component != &format!("\"{name}\""));
     }
 
-    pub(crate) fn no_body(&mut self) {
+    pub fn no_body(&mut self) {
         self.message.body.clear();
         for name in ["content-type", "content-digest"] {
             self.message.remove(name);
@@ -151,7 +151,7 @@ impl Draft {
         }
     }
 
-    pub(crate) fn sign(mut self) -> Message {
+    pub fn sign(mut self) -> Message {
         let signature = SigningKey::from_pem(KEY)
             .unwrap()
             .sign(self.base().as_bytes());
@@ -171,7 +171,7 @@ impl Draft {
     }
 
     /// The signature base.
-    pub(crate) fn base(&self) -> String {
+    pub fn base(&self) -> String {
         let mut base = String::new();
         for component in &self.components {
             let name = component.split('"').nth(1).unwrap();
@@ -205,7 +205,7 @@ impl Draft {
     }
 }
 
-pub(crate) const COMPONENTS: [&str; 7] = [
+pub const COMPONENTS: [&str; 7] = [
     "@method",
     "@authority",
     "@path",
