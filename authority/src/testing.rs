@@ -12,26 +12,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use audit::{Clock, Log, LogKey, Options, Origin, Reading, SystemClock, VerifierKey};
-use getrandom::SysRng;
-use getrandom::rand_core::UnwrapErr;
 use hsm::harness::SoftHsm;
 use hyper::http::request::Parts;
 use mpin::{MasterSecret, Suite};
-use quorum::{
-    Epoch, Holder, HolderSigningKey, HsmKey, Manifest, NodeAlgorithm, NodeKey, QuorumSecret,
-    SetDescription, SetId, SignedManifest, Threshold, Timestamp, Version1, split,
-};
+use quorum::Timestamp;
 use server_support::link::Snapshot;
 use server_support::routes::Call;
-use state::{
-    Genesis, KHsm, MasterKey, NewCustomer, NewSigningKey, Policy, Registry, Role, SealContext,
-    SealingKey, StateDir, Wrap,
-};
+use state::{MasterKey, NewCustomer, NewSigningKey, Policy, Registry, Role, SealingKey, StateDir};
 pub(crate) use test_support::assert_refused;
 use wire::api::AuthorityIdHex;
 use wire::keys::{Algorithm, SigningKey};
 use wire::signature::{RequestToSign, ResponseStatement, Stamp, sign_request};
-use zeroize::Zeroizing;
 
 use crate::change::plan_book::PlanBook;
 use crate::controller::{Controller, Shared};
@@ -376,65 +367,11 @@ pub(crate) fn timestamp(seconds: u64) -> Timestamp {
 }
 
 /// A state directory with made-up HSM ciphertext, and its key as it would be after unlocking.
-fn found(path: &std::path::Path) -> (StateDir, SealingKey) {
-    let mut rng = UnwrapErr(SysRng);
-    let threshold = Threshold::new(1, 1).unwrap();
-    let secret = QuorumSecret::random(&mut rng);
-    let (_, commitments) = split(&secret, threshold, &mut rng);
-    let holder_key = HolderSigningKey::from_seed(Zeroizing::new([1; 32]));
-    let roster = threshold.indexes().map(|index| Holder {
-        index,
-        name: "alice".parse().unwrap(),
-        sign_key: holder_key.public(),
-        recipient: "age1alice".parse().unwrap(),
+fn found(path: &Path) -> (StateDir, SealingKey) {
+    let dta = state::testing::World::founded(1, 1, |manifest| {
+        manifest.suites = Some(vec!["RO".parse().unwrap()]);
     });
-    let set_id = SetId::random(&mut rng);
-    let roster = roster.collect();
-    let set = SetDescription::new(set_id, Epoch::GENESIS, threshold, roster, commitments).unwrap();
-    let k_hsm = KHsm::random().unwrap();
-    let hsm_key = HsmKey {
-        hsm: "7f3a9b2c".parse().unwrap(),
-        token_label: "dta".parse().unwrap(),
-        key_label: "dta-seal".parse().unwrap(),
-        seal: Default::default(),
-    };
-    let node = holder_key.public().as_bytes().to_vec();
-    let manifest = Manifest {
-        version: Version1,
-        authority: "Test".parse().unwrap(),
-        predecessor: None,
-        authorised_by: None,
-        unlock: set,
-        admin: None,
-        domain: None,
-        hsm_keys: vec![hsm_key.clone()],
-        node_keys: vec![
-            NodeKey::new("node-1".parse().unwrap(), NodeAlgorithm::Ed25519, node).unwrap(),
-        ],
-        check_value: k_hsm.check_value(&set_id, Epoch::GENESIS),
-        suites: Some(vec!["RO".parse().unwrap()]),
-        created: timestamp(NOW),
-    };
-    let context = SealContext::of_genesis(&manifest);
-    let key = SealingKey::derive(&k_hsm, &secret.k_quorum(&set_id), context).unwrap();
-    let signature = manifest.sign(&manifest.unlock, &holder_key).unwrap();
-    let sealed = hsm_client::Sealed {
-        iv: vec![1; 12],
-        ciphertext: vec![2; 48],
-    };
-    let genesis = Genesis {
-        manifest: SignedManifest {
-            manifest,
-            signatures: vec![signature],
-            node_signature: None,
-        },
-        wraps: vec![Wrap {
-            key: hsm_key,
-            sealed,
-        }],
-        sealing_key: &key,
-    };
-    (StateDir::create(path, genesis).unwrap(), key)
+    (dta.create(path).unwrap(), dta.key())
 }
 
 /// A directory that never keeps the log waiting, as a busy disk does. Falls back to the disk if memory has little room.

@@ -43,6 +43,8 @@ mod person;
 pub mod plan;
 pub mod session;
 pub mod steps;
+#[cfg(feature = "testing")]
+pub mod testing;
 pub mod transcript;
 #[cfg(feature = "texts")]
 pub mod words;

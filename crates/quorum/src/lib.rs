@@ -35,8 +35,8 @@ mod secret;
 mod set;
 mod share;
 mod signing;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod verdict;
 
 pub use admin::{

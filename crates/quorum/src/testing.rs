@@ -11,13 +11,13 @@ use zeroize::Zeroizing;
 use crate::*;
 
 /// SHA-256 in counter mode over a seed: the same bytes in every run.
-pub(crate) struct TestRng {
+pub struct TestRng {
     seed: u64,
     counter: u64,
 }
 
 /// A reproducible generator.
-pub(crate) fn rng(seed: u64) -> TestRng {
+pub fn rng(seed: u64) -> TestRng {
     TestRng { seed, counter: 0 }
 }
 
@@ -49,21 +49,21 @@ impl TryRng for TestRng {
 impl TryCryptoRng for TestRng {}
 
 /// The signing key of test holder `number`.
-pub(crate) fn signing_key(number: u8) -> HolderSigningKey {
+pub fn signing_key(number: u8) -> HolderSigningKey {
     HolderSigningKey::from_seed(Zeroizing::new([number; 32]))
 }
 
 /// A set with its secret and its share values, holders named `holder 1` and so on.
-pub(crate) struct TestSet {
-    pub(crate) secret: QuorumSecret,
-    pub(crate) set: SetDescription,
-    pub(crate) genesis: AuthorityId,
+pub struct TestSet {
+    pub secret: QuorumSecret,
+    pub set: SetDescription,
+    pub genesis: AuthorityId,
     shares: Vec<Zeroizing<Vec<u8>>>,
 }
 
 impl TestSet {
     /// A set at epoch 1 for authority `00..00`.
-    pub(crate) fn new(m: u8, n: u8, rng: &mut TestRng) -> Self {
+    pub fn new(m: u8, n: u8, rng: &mut TestRng) -> Self {
         Self::deal(
             m,
             n,
@@ -74,7 +74,7 @@ impl TestSet {
     }
 
     /// A set at the given epoch. `genesis` computes the authority id from it.
-    pub(crate) fn deal(
+    pub fn deal(
         m: u8,
         n: u8,
         epoch: Epoch,
@@ -110,7 +110,7 @@ impl TestSet {
     }
 
     /// This set, as if it had been dealt for another authority.
-    pub(crate) fn of(self, genesis: AuthorityId) -> Self {
+    pub fn of(self, genesis: AuthorityId) -> Self {
         let encode = |share: &Zeroizing<Vec<u8>>| {
             let mut share = Share::decode(share).unwrap();
             share.genesis = genesis;
@@ -124,7 +124,7 @@ impl TestSet {
     }
 
     /// The encoded share at an index.
-    pub(crate) fn share(&self, index: u8) -> &Zeroizing<Vec<u8>> {
+    pub fn share(&self, index: u8) -> &Zeroizing<Vec<u8>> {
         &self.shares[usize::from(index) - 1]
     }
 }
@@ -139,7 +139,7 @@ fn test_holder(index: ShareIndex) -> Holder {
 }
 
 /// A manifest of `set` without signatures.
-pub(crate) fn manifest_of(set: &SetDescription) -> Manifest {
+pub fn manifest_of(set: &SetDescription) -> Manifest {
     let node_key = signing_key(200).public().as_bytes().to_vec();
     let node: Name = "node-1".parse().unwrap();
     Manifest {
@@ -164,7 +164,7 @@ pub(crate) fn manifest_of(set: &SetDescription) -> Manifest {
 }
 
 /// `manifest` signed by the holders of `signers` with these numbers.
-pub(crate) fn signed_by(
+pub fn signed_by(
     manifest: Manifest,
     signers: &SetDescription,
     numbers: impl IntoIterator<Item = u8>,
@@ -179,7 +179,7 @@ pub(crate) fn signed_by(
 }
 
 /// A genesis chain with the set dealt for it.
-pub(crate) fn genesis(m: u8, n: u8, rng: &mut TestRng) -> (ManifestChain, TestSet) {
+pub fn genesis(m: u8, n: u8, rng: &mut TestRng) -> (ManifestChain, TestSet) {
     let set = TestSet::deal(
         m,
         n,

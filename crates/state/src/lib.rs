@@ -43,8 +43,8 @@ mod revocation;
 mod rotate;
 mod seal;
 mod succession;
-#[cfg(test)]
-mod testing;
+#[cfg(feature = "testing")]
+pub mod testing;
 
 pub use admin::{AdminNote, admin_record_label};
 pub use anchor::{

@@ -1,28 +1,26 @@
 //! Test helpers: a small D-TA with its holders, keys and directory.
 
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, clippy::new_without_default)]
 
 use std::path::Path;
 
-use getrandom::SysRng;
-use getrandom::rand_core::UnwrapErr;
 use mpin::Suite;
+use quorum::testing::{TestSet, manifest_of, rng, signed_by, signing_key as holder_key};
 use quorum::{
-    AdminChain, AdminRecord, AuthorityId, Collector, DomainSecretKey, DomainSet, Epoch, Holder,
-    HolderSigningKey, HsmKey, Manifest, ManifestChain, NodeAlgorithm, NodeKey, QuorumSecret,
-    SetDescription, SetId, SetKind, Share, ShareIndex, ShareValue, SignedAdminRecord,
-    SignedManifest, Threshold, Timestamp, Version1, confirm_admin_share, split,
+    AdminChain, AdminRecord, AuthorityId, Collector, DomainSecretKey, DomainSet, Epoch,
+    HolderSigningKey, HsmKey, Manifest, ManifestChain, SetDescription, SetKind, ShareIndex,
+    SignedAdminRecord, SignedManifest, Timestamp, Version1, confirm_admin_share,
 };
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::*;
 
-/// A D-TA with one HSM key and a quorum of 2 of 3. The wrap holds made-up ciphertext: only the tests
+/// A D-TA with one HSM key and, by default, a quorum of 2 of 3. The wrap holds made-up ciphertext: only the tests
 /// of the wrap itself need an HSM.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct World {
-    pub(crate) manifest: SignedManifest,
+pub struct World {
+    pub manifest: SignedManifest,
     k_hsm: [u8; 32],
     k_quorum: [u8; 32],
     /// The encoded shares of the manifest's domain set. Empty if it has none.
@@ -30,37 +28,39 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new() -> Self {
-        Self::founded(|_| Vec::new())
+    pub fn new() -> Self {
+        Self::founded(2, 3, |_| {})
     }
 
     /// A D-TA with a domain set of 2 of 3.
-    pub(crate) fn with_domain() -> Self {
-        Self::founded(|manifest| {
-            let domain = deal_domain(Epoch::GENESIS);
-            manifest.domain = Some(domain.set.clone());
-            domain.shares(manifest.hash().into())
-        })
+    pub fn with_domain() -> Self {
+        let domain = deal(Epoch::GENESIS);
+        let world = Self::founded(2, 3, |manifest| manifest.domain = Some(domain_set(&domain)));
+        Self {
+            domain_shares: encoded_shares(domain, world.chain().authority_id()),
+            ..world
+        }
     }
 
-    fn founded(add_domain: impl FnOnce(&mut Manifest) -> Vec<Vec<u8>>) -> Self {
-        let mut rng = UnwrapErr(SysRng);
-        let (set, secret) = deal(Epoch::GENESIS);
-        let k_quorum = *secret.k_quorum(&set.set_id());
+    /// A D-TA with a quorum of `m` of `n`. `change` edits the manifest before the holders sign it.
+    pub fn founded(m: u8, n: u8, change: impl FnOnce(&mut Manifest)) -> Self {
+        let unlock = TestSet::new(m, n, &mut rng(getrandom::u64().unwrap()));
         let mut k_hsm = [0; 32];
-        getrandom::rand_core::Rng::fill_bytes(&mut rng, &mut k_hsm);
-        let mut manifest = manifest(set, &khsm(k_hsm));
-        let domain_shares = add_domain(&mut manifest);
+        getrandom::fill(&mut k_hsm).unwrap();
+
+        let mut manifest = manifest(&unlock.set, &khsm(k_hsm));
+        change(&mut manifest);
+
         Self {
-            manifest: signed(manifest.clone(), &manifest.unlock),
+            manifest: signed(manifest, &unlock.set),
             k_hsm,
-            k_quorum,
-            domain_shares,
+            k_quorum: *unlock.secret.k_quorum(&unlock.set.set_id()),
+            domain_shares: Vec::new(),
         }
     }
 
     /// The key that the holders of the current domain set in `chain` reconstruct.
-    pub(crate) fn domain_key(&self, chain: &ManifestChain) -> DomainSecretKey {
+    pub fn domain_key(&self, chain: &ManifestChain) -> DomainSecretKey {
         let mut collector = Collector::of_kind(chain, SetKind::Domain).unwrap();
         for (number, share) in [(1, 0), (3, 2)] {
             let index = ShareIndex::new(number).unwrap();
@@ -72,16 +72,15 @@ impl World {
     }
 
     /// A D-TA with an admin set in its manifest.
-    pub(crate) fn with_admin() -> Self {
-        Self::founded(|manifest| {
-            manifest.admin = Some(deal(Epoch::GENESIS).0);
-            Vec::new()
+    pub fn with_admin() -> Self {
+        Self::founded(2, 3, |manifest| {
+            manifest.admin = Some(deal(Epoch::GENESIS).set)
         })
     }
 
     /// The next admin set after those of `chain`, with its record.
-    pub(crate) fn next_admin(chain: &AdminChain) -> SignedAdminRecord {
-        let (set, _) = deal(chain.next_epoch().unwrap());
+    pub fn next_admin(chain: &AdminChain) -> SignedAdminRecord {
+        let set = deal(chain.next_epoch().unwrap()).set;
         let record = AdminRecord {
             v: Version1,
             authority: chain.authority(),
@@ -102,47 +101,47 @@ impl World {
         }
     }
 
-    pub(crate) fn chain(&self) -> ManifestChain {
+    pub fn chain(&self) -> ManifestChain {
         ManifestChain::verify(vec![self.manifest.clone()]).unwrap()
     }
 
     /// The chain after a reshare.
-    pub(crate) fn reshared_chain(&self) -> ManifestChain {
+    pub fn reshared_chain(&self) -> ManifestChain {
         let mut chain = self.chain();
         chain.append(self.next().manifest).unwrap();
         chain
     }
 
     /// This D-TA after a reshare, with a new set, `k_hsm` and seal key.
-    pub(crate) fn next(&self) -> World {
+    pub fn next(&self) -> World {
         self.successor(|_| {})
     }
 
     /// This D-TA after a reshare that has also replaced its domain set.
-    pub(crate) fn next_with_new_domain(&self) -> World {
-        let domain = deal_domain(Epoch::new(2));
-        let next = self.successor(|next| next.domain = Some(domain.set.clone()));
+    pub fn next_with_new_domain(&self) -> World {
+        let domain = deal(Epoch::new(2));
+        let next = self.successor(|next| next.domain = Some(domain_set(&domain)));
         World {
-            domain_shares: domain.shares(self.chain().authority_id()),
+            domain_shares: encoded_shares(domain, self.chain().authority_id()),
             ..next
         }
     }
 
     /// This D-TA after a recovery onto another HSM.
-    pub(crate) fn recovered(&self) -> World {
+    pub fn recovered(&self) -> World {
         self.successor(|next| {
             next.authorised_by = Some(SetKind::Domain);
             next.hsm_keys[0].hsm = "another-hsm".parse().unwrap();
         })
     }
 
-    pub(crate) fn successor(&self, change: impl FnOnce(&mut Manifest)) -> World {
+    pub fn successor(&self, change: impl FnOnce(&mut Manifest)) -> World {
         let chain = self.chain();
         let current = chain.current();
-        let (set, secret) = deal(Epoch::new(2));
+        let TestSet { set, secret, .. } = deal(Epoch::new(2));
         let k_quorum = *secret.k_quorum(&set.set_id());
         let k_hsm = [77; 32];
-        let mut next = manifest(set, &khsm(k_hsm));
+        let mut next = manifest(&set, &khsm(k_hsm));
         next.predecessor = Some(current.hash());
         next.domain = current.domain.clone();
         next.hsm_keys[0].key_label = "dta-seal-2".parse().unwrap();
@@ -160,16 +159,12 @@ impl World {
     }
 
     /// The manifest of the same epoch with one more HSM, and the wraps for both.
-    pub(crate) fn with_hsm(&self, serial: &str) -> (SignedManifest, Vec<Wrap>) {
+    pub fn with_hsm(&self, serial: &str) -> (SignedManifest, Vec<Wrap>) {
         self.changed(&self.manifest.manifest, Some(serial))
     }
 
     /// The manifest after `current`, with its wraps. It either adds this HSM, or goes back to the first HSM alone.
-    pub(crate) fn changed(
-        &self,
-        current: &Manifest,
-        comes: Option<&str>,
-    ) -> (SignedManifest, Vec<Wrap>) {
+    pub fn changed(&self, current: &Manifest, comes: Option<&str>) -> (SignedManifest, Vec<Wrap>) {
         let mut next = current.clone();
         next.predecessor = Some(current.hash());
         next.hsm_keys.truncate(1);
@@ -177,17 +172,12 @@ impl World {
             hsm: serial.parse().unwrap(),
             ..current.hsm_keys[0].clone()
         }));
-        let sealed = self.wraps()[0].sealed.clone();
-        let wrap = |key: &HsmKey| Wrap {
-            key: key.clone(),
-            sealed: sealed.clone(),
-        };
-        let wraps = next.hsm_keys.iter().map(wrap).collect();
+        let wraps = next.hsm_keys.iter().map(mock_wrap).collect();
         (signed(next, &current.unlock), wraps)
     }
 
     /// K of `next`, the successor of this world.
-    pub(crate) fn key_of(&self, next: &World) -> SealingKey {
+    pub fn key_of(&self, next: &World) -> SealingKey {
         let unlock = &next.manifest.manifest.unlock;
         let context = SealContext {
             authority: self.chain().authority_id(),
@@ -198,11 +188,7 @@ impl World {
     }
 
     /// Switches to `next`.
-    pub(crate) fn reshare(
-        &self,
-        state: &mut StateDir,
-        next: &World,
-    ) -> Result<Change<()>, StateError> {
+    pub fn reshare(&self, state: &mut StateDir, next: &World) -> Result<Change<()>, StateError> {
         state.succeed(Succession {
             manifest: next.manifest.clone(),
             wraps: next.wraps(),
@@ -212,44 +198,57 @@ impl World {
         })
     }
 
-    pub(crate) fn context(&self) -> SealContext {
+    pub fn context(&self) -> SealContext {
         SealContext::of(&self.chain())
     }
 
-    pub(crate) fn key(&self) -> SealingKey {
+    pub fn key(&self) -> SealingKey {
         SealingKey::derive(&khsm(self.k_hsm), &self.k_quorum, self.context()).unwrap()
     }
 
     /// K derived from a wrong `k_quorum`.
-    pub(crate) fn wrong_key(&self) -> SealingKey {
+    pub fn wrong_key(&self) -> SealingKey {
         SealingKey::derive(&khsm(self.k_hsm), &[0; 32], self.context()).unwrap()
     }
 
-    pub(crate) fn wraps(&self) -> Vec<Wrap> {
-        let key = self.manifest.manifest.hsm_keys[0].clone();
-        let sealed = hsm_client::Sealed {
-            iv: vec![1; 12],
-            ciphertext: vec![2; 48],
-        };
-        vec![Wrap { key, sealed }]
+    pub fn wraps(&self) -> Vec<Wrap> {
+        vec![mock_wrap(&self.manifest.manifest.hsm_keys[0])]
     }
 
-    pub(crate) fn create(&self, path: &Path) -> Result<StateDir, StateError> {
-        let key = self.key();
-        let genesis = Genesis {
-            manifest: self.manifest.clone(),
-            wraps: self.wraps(),
-            sealing_key: &key,
-        };
-        StateDir::create(path, genesis)
+    pub fn create(&self, path: &Path) -> Result<StateDir, StateError> {
+        create_state(path, &self.manifest, &self.key())
     }
 }
 
-pub(crate) fn now() -> Timestamp {
+/// Creates the state directory of a genesis manifest without an HSM.
+pub fn create_state(
+    path: &Path,
+    manifest: &SignedManifest,
+    sealing_key: &SealingKey,
+) -> Result<StateDir, StateError> {
+    let genesis = Genesis {
+        manifest: manifest.clone(),
+        wraps: manifest.manifest.hsm_keys.iter().map(mock_wrap).collect(),
+        sealing_key,
+    };
+    StateDir::create(path, genesis)
+}
+
+fn mock_wrap(key: &HsmKey) -> Wrap {
+    Wrap {
+        key: key.clone(),
+        sealed: hsm_client::Sealed {
+            iv: vec![1; 12],
+            ciphertext: vec![2; 48],
+        },
+    }
+}
+
+pub fn now() -> Timestamp {
     "2026-11-20T18:48:00Z".parse().unwrap()
 }
 
-pub(crate) fn customer(name: &str) -> NewCustomer {
+pub fn customer(name: &str) -> NewCustomer {
     NewCustomer {
         id: name.parse().unwrap(),
         policy: Policy::default(),
@@ -260,7 +259,7 @@ pub(crate) fn customer(name: &str) -> NewCustomer {
 }
 
 /// `replaces` is the number of the ordinary key that was dealt.
-pub(crate) fn part(replaces: Option<u32>) -> split::Part {
+pub fn part(replaces: Option<u32>) -> split::Part {
     split::Part {
         split: base::Hex([0x5b; 32]),
         transcript: base::Hex([0x7a; 32]),
@@ -275,7 +274,7 @@ pub(crate) fn part(replaces: Option<u32>) -> split::Part {
 }
 
 /// A signing key whose id ends with this number.
-pub(crate) fn signing_key(number: u32) -> NewSigningKey {
+pub fn signing_key(number: u32) -> NewSigningKey {
     NewSigningKey {
         keyid: format!("key-------------{number:06}").parse().unwrap(),
         algorithm: KeyAlgorithm::Ed25519,
@@ -286,103 +285,40 @@ pub(crate) fn signing_key(number: u32) -> NewSigningKey {
     }
 }
 
-pub(crate) fn khsm(bytes: [u8; 32]) -> KHsm {
+pub fn khsm(bytes: [u8; 32]) -> KHsm {
     KHsm::from_bytes(Zeroizing::new(bytes))
 }
 
 /// The key of the only node.
-pub(crate) fn node_key() -> HolderSigningKey {
+pub fn node_key() -> HolderSigningKey {
     holder_key(200)
 }
 
-fn holder_key(number: u8) -> HolderSigningKey {
-    HolderSigningKey::from_seed(Zeroizing::new([number; 32]))
+/// A random set of 2 of 3. Its shares name no D-TA yet.
+fn deal(epoch: Epoch) -> TestSet {
+    let mut rng = rng(getrandom::u64().unwrap());
+    TestSet::deal(2, 3, epoch, |_| AuthorityId::from_bytes([0; 32]), &mut rng)
 }
 
-fn deal(epoch: Epoch) -> (SetDescription, QuorumSecret) {
-    let (set, secret, _) = deal_values(epoch);
-    (set, secret)
-}
-
-fn deal_values(epoch: Epoch) -> (SetDescription, QuorumSecret, Vec<ShareValue>) {
-    let mut rng = UnwrapErr(SysRng);
-    let threshold = Threshold::new(2, 3).unwrap();
-    let secret = QuorumSecret::random(&mut rng);
-    let (values, commitments) = split(&secret, threshold, &mut rng);
-    let holder = |index: ShareIndex| Holder {
-        index,
-        name: format!("holder {index}").parse().unwrap(),
-        sign_key: holder_key(index.get()).public(),
-        recipient: format!("age1holder{index}").parse().unwrap(),
-    };
-    let roster = threshold.indexes().map(holder).collect();
-    let set_id = SetId::random(&mut rng);
-    let set = SetDescription::new(set_id, epoch, threshold, roster, commitments).unwrap();
-    (set, secret, values)
-}
-
-struct DealtDomain {
-    set: DomainSet,
-    values: Vec<ShareValue>,
-}
-
-impl DealtDomain {
-    fn shares(self, genesis: AuthorityId) -> Vec<Vec<u8>> {
-        let set = &self.set.set;
-        let encode = |value: ShareValue| {
-            let share = Share {
-                genesis,
-                set_id: set.set_id(),
-                epoch: set.epoch(),
-                threshold: set.threshold(),
-                holder: set.holder(value.index()).unwrap().name.clone(),
-                value,
-            };
-            share.encode().to_vec()
-        };
-        self.values.into_iter().map(encode).collect()
+fn domain_set(dealt: &TestSet) -> DomainSet {
+    DomainSet {
+        set: dealt.set.clone(),
+        public_key: dealt.secret.domain_key(&dealt.set.set_id()).public(),
     }
 }
 
-fn deal_domain(epoch: Epoch) -> DealtDomain {
-    let (set, secret, values) = deal_values(epoch);
-    let public_key = secret.domain_key(&set.set_id()).public();
-    let set = DomainSet { set, public_key };
-    DealtDomain { set, values }
+fn encoded_shares(dealt: TestSet, authority: AuthorityId) -> Vec<Vec<u8>> {
+    let dealt = dealt.of(authority);
+    (1..=3).map(|index| dealt.share(index).to_vec()).collect()
 }
 
-fn manifest(set: SetDescription, k_hsm: &KHsm) -> Manifest {
-    let node_key = holder_key(200).public().as_bytes().to_vec();
-    let check_value = k_hsm.check_value(&set.set_id(), set.epoch());
-    Manifest {
-        version: Version1,
-        authority: "Test D-TA".parse().unwrap(),
-        predecessor: None,
-        authorised_by: None,
-        suites: None,
-        unlock: set,
-        admin: None,
-        domain: None,
-        hsm_keys: vec![HsmKey {
-            hsm: "7f3a9b2c".parse().unwrap(),
-            token_label: "dta-one".parse().unwrap(),
-            key_label: "dta-seal-1".parse().unwrap(),
-            seal: Default::default(),
-        }],
-        node_keys: vec![
-            NodeKey::new("node-1".parse().unwrap(), NodeAlgorithm::Ed25519, node_key).unwrap(),
-        ],
-        check_value,
-        created: now(),
-    }
+fn manifest(set: &SetDescription, k_hsm: &KHsm) -> Manifest {
+    let mut manifest = manifest_of(set);
+    manifest.hsm_keys[0].key_label = "dta-seal-1".parse().unwrap();
+    manifest.check_value = k_hsm.check_value(&set.set_id(), set.epoch());
+    manifest
 }
 
 fn signed(manifest: Manifest, signers: &SetDescription) -> SignedManifest {
-    let sign = |number| manifest.sign(signers, &holder_key(number)).unwrap();
-    let signatures = (1..=3).map(sign).collect();
-    SignedManifest {
-        manifest,
-        signatures,
-        node_signature: None,
-    }
+    signed_by(manifest, signers, 1..=signers.threshold().n())
 }

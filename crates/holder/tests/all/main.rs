@@ -4,21 +4,19 @@
 
 mod reshares;
 mod sessions;
-#[allow(dead_code, reason = "only the tests of `control` use all of it")]
-#[path = "../../../operator-protocol/tests/all/site.rs"]
-mod site;
 
 use std::path::Path;
 
 use holder::keys::sharefile::OpenedShare;
 use holder::keys::{HolderSecrets, Passphrase};
 use operator_protocol::holder::encrypt_and_armor;
+use operator_protocol::testing;
 use quorum::Share;
 
 /// The opened key file of one of the site's people.
 fn secrets(who: &str) -> HolderSecrets {
-    let seed = hex::encode(site::key(who).seed().as_slice());
-    let identity = site::identity(who);
+    let seed = hex::encode(testing::key(who).seed().as_slice());
+    let identity = testing::identity(who);
     let text = format!("dta holder v1\nname {who}\nage {identity}\ned25519 {seed}\n");
 
     let mut recipient = age::scrypt::Recipient::new(who.to_owned().into());

@@ -7,11 +7,11 @@ use holder::keys::sharefile::OpenedShare;
 use holder::reshare::{Part, Proposed, UnheardPart, examine, vet};
 use holder::session::Seen;
 use operator_protocol::holder::PLAIN;
+use operator_protocol::testing::*;
 use quorum::{Epoch, SetId, SetKind, Share, Threshold};
 use test_support::assert_refused;
 use test_support::valid::Valid;
 
-use crate::site::*;
 use crate::{opened, secrets};
 
 #[test]

@@ -4,11 +4,11 @@ use base::Hex;
 use holder::person::FalseEntry;
 use holder::session::{Asked, Question, RosterChange, Seen, examine, recognise, recognise_signer};
 use operator_protocol::session::{Checkpoint, SessionPurpose, SignedSession};
+use operator_protocol::testing::*;
 use quorum::{Epoch, ManifestChain, ManifestHash, SetId, SetKind, Share, Timestamp};
 use test_support::assert_refused;
 use test_support::valid::{Valid, put};
 
-use crate::site::*;
 use crate::{opened, secrets};
 
 #[test]

@@ -7,11 +7,10 @@ use operator_protocol::change::hsms::change_between;
 use operator_protocol::change::{ChangePlan, ChangeRequest, examine};
 use operator_protocol::plan::{HsmPlan, PlannedChange};
 use operator_protocol::session::SessionPurpose;
+use operator_protocol::testing::*;
 use quorum::{CheckValue, Manifest, ManifestHash, SetKind, Threshold};
 use test_support::assert_refused;
 use test_support::valid::{Valid, put};
-
-use crate::site::*;
 
 #[test]
 fn a_proposal_is_bound_to_its_node_session_plan_and_approvals() {

@@ -6,4 +6,3 @@ mod papers;
 mod people;
 mod reshares;
 mod sessions;
-mod site;

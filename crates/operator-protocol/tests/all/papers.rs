@@ -7,11 +7,10 @@ use operator_protocol::consent::ConsentRequest;
 use operator_protocol::drill::{DRILL, DrillReport, DrillSignature, LONGEST_REPORT, SignedReport};
 use operator_protocol::held_by::HeldBy;
 use operator_protocol::session::SessionPurpose;
+use operator_protocol::testing::*;
 use operator_protocol::transcript::{Account, SignedTranscript};
 use quorum::{ManifestHash, SetKind, Version1};
 use test_support::valid::{Valid, put};
-
-use crate::site::*;
 
 /// The compressed generator of G1, which is the commitment to the secret 1.
 const GENERATOR: &str = "97f1d3a73197d7942695638c4fa9ac0fc3688c4f9774b905a14e3a3f171bac586c55e83ff97a1aeffb3af00adb22c6bb";

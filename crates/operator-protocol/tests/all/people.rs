@@ -3,14 +3,14 @@
 use bech32::{Bech32, Hrp};
 use operator_protocol::apart::{keep_from_others, keep_people_apart};
 use operator_protocol::holder::plugin_name;
+use operator_protocol::testing::*;
 use operator_protocol::words::Typed;
 use quorum::{Epoch, SetKind};
-use state::{Genesis, KHsm, SealContext, SealingKey, StateDir, Wrap};
+use state::testing::create_state;
+use state::{KHsm, SealContext, SealingKey, StateDir};
 use tempfile::TempDir;
 use test_support::assert_refused;
 use test_support::valid::Valid;
-
-use crate::site::*;
 
 #[test]
 fn a_holder_of_a_kept_set_is_recognised_by_name_key_or_recipient() {
@@ -92,20 +92,10 @@ fn too_few_words_vouch_for_nothing() {
 
 fn state_of(site: &Site) -> (TempDir, StateDir) {
     let context = SealContext::of(&site.chain);
-    let wraps = site.chain.current().hsm_keys.iter().map(|key| Wrap {
-        key: key.clone(),
-        sealed: hsm_client::Sealed {
-            iv: vec![1; 12],
-            ciphertext: vec![2; 48],
-        },
-    });
-    let genesis = Genesis {
-        manifest: site.chain.manifests()[0].clone(),
-        wraps: wraps.collect(),
-        sealing_key: &SealingKey::derive(&KHsm::random().unwrap(), &[3; 32], context).unwrap(),
-    };
+    let key = SealingKey::derive(&KHsm::random().unwrap(), &[3; 32], context).unwrap();
+    let genesis = &site.chain.manifests()[0];
 
     let folder = tempfile::tempdir().unwrap();
-    let state = StateDir::create(&folder.path().join("state"), genesis).unwrap();
+    let state = create_state(&folder.path().join("state"), genesis, &key).unwrap();
     (folder, state)
 }

@@ -10,13 +10,13 @@ use operator_protocol::change::reshare::{
     Successor, Taken, WAIVER, Waiver,
 };
 use operator_protocol::confirmation::SetConfirmation;
+use operator_protocol::testing::*;
 use quorum::{Manifest, ManifestSignature, SetKind, Share, Version1};
 use test_support::assert_refused;
 use test_support::valid::{Valid, put};
 
 use crate::changes::other_manifest;
 use crate::sessions::{SECOND, envelope};
-use crate::site::*;
 
 #[test]
 fn nothing_is_dealt_on_the_approvals_of_another_plan() {

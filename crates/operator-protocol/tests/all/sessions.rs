@@ -6,11 +6,10 @@ use operator_protocol::session::{
     DEFAULT_LIFETIME, ENVELOPE, Envelope, LONGEST_ENVELOPE, LONGEST_LIFETIME, LONGEST_SESSION,
     QuorumSession, SessionPurpose, SignedSession, sealing,
 };
+use operator_protocol::testing::*;
 use quorum::{Share, Version1};
 use test_support::assert_refused;
 use test_support::valid::Valid;
-
-use crate::site::*;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,4 +1,5 @@
-//! A D-TA in memory. The keys of people and nodes are derived from their names. The tests of `holder` use this file too.
+//! A D-TA in memory. The keys of people and nodes are derived from their names.
+#![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
 use std::time::Instant;
@@ -8,50 +9,43 @@ use base::{Hex, sha256};
 use bech32::{Bech32, Hrp};
 use getrandom::SysRng;
 use getrandom::rand_core::UnwrapErr;
-use operator_protocol::approval::SignedApproval;
-use operator_protocol::change::reshare::machine::{Beginning, Reshare, Slot};
-use operator_protocol::change::{ChangeRequest, SignedProposal};
-use operator_protocol::holder::ShareRecipient;
-use operator_protocol::plan::{
-    ApprovalPlan, Approver, Plan, PlanHash, PlannedHolder, SetPlan, TokenChoice,
-};
-use operator_protocol::session::{
-    Checkpoint, DEFAULT_LIFETIME, Opening, QuorumSession, SessionPurpose,
-};
+use quorum::testing::manifest_of;
 use quorum::{
     AuthorityId, CheckValue, DomainPublicKey, DomainSet, Epoch, HolderSigningKey, HsmKey, Manifest,
     ManifestChain, Name, NodeAlgorithm, NodeKey, NodeSignature, Purpose, QuorumSecret,
     SetDescription, SetId, SetKind, Share, ShareIndex, SignedManifest, Threshold, Timestamp,
-    Version1,
 };
 use zeroize::Zeroizing;
+
+use crate::approval::SignedApproval;
+use crate::change::reshare::machine::{Beginning, Reshare, Slot};
+use crate::change::{ChangeRequest, SignedProposal};
+use crate::holder::ShareRecipient;
+use crate::plan::{ApprovalPlan, Approver, Plan, PlanHash, PlannedHolder, SetPlan, TokenChoice};
+use crate::session::{Checkpoint, DEFAULT_LIFETIME, Opening, QuorumSession, SessionPurpose};
 
 const YUBIKEY: &str = "age1yubikey1q2w7u3vpya839jxxuq8g0sedh3d740d4xvn639sqhr95ejj8vu3hyfumptt";
 
 /// The D-TA east, just founded. It has the HSMs one (AES) and two (RSA).
-pub(crate) struct Site {
-    pub(crate) chain: ManifestChain,
+pub struct Site {
+    pub chain: ManifestChain,
     /// Two of alice, bob and carol.
-    pub(crate) unlock: Dealt,
+    pub unlock: Dealt,
 }
 
 impl Site {
-    pub(crate) fn found() -> Self {
+    pub fn found() -> Self {
         let deal = |people: &[&str]| Dealt::new(&two_of(people), Epoch::GENESIS);
         let unlock = deal(&["alice", "bob", "carol"]);
         let manifest = Manifest {
-            version: Version1,
             authority: name("east"),
-            predecessor: None,
-            authorised_by: None,
-            unlock: unlock.set.clone(),
             admin: Some(deal(&["ann", "abe"]).set),
             domain: Some(deal(&["dora", "dan"]).as_domain()),
             hsm_keys: hsms(1),
             node_keys: vec![node("node"), node("dta-node-two")],
             check_value: CheckValue::from_bytes([1; 32]),
-            suites: None,
             created: time(0),
+            ..manifest_of(&unlock.set)
         };
 
         let chain = ManifestChain::verify(vec![signed(manifest, &unlock.set)]).unwrap();
@@ -59,7 +53,7 @@ impl Site {
     }
 
     /// The plan of a reshare, in which erin replaces carol, and fay replaces dan.
-    pub(crate) fn plan(&self) -> Plan {
+    pub fn plan(&self) -> Plan {
         Plan {
             authority: name("east"),
             suites: vec!["RO".parse().unwrap()],
@@ -75,11 +69,11 @@ impl Site {
         }
     }
 
-    pub(crate) fn share(&self, number: u8) -> Share {
+    pub fn share(&self, number: u8) -> Share {
         self.unlock.share(number, &self.chain)
     }
 
-    pub(crate) fn draft(&self, plan: Plan) -> Draft {
+    pub fn draft(&self, plan: Plan) -> Draft {
         let current = self.chain.current();
         let mut unlock = Dealt::new(&plan.unlock, Epoch::new(2));
         let domain = plan
@@ -112,16 +106,16 @@ impl Site {
 
 /// A reshare that is dealt but not yet signed, so that a test can still change any part.
 #[derive(Clone)]
-pub(crate) struct Draft {
-    pub(crate) chain: ManifestChain,
-    pub(crate) plan: Plan,
-    pub(crate) manifest: Manifest,
-    pub(crate) unlock: Dealt,
-    pub(crate) domain: Option<Dealt>,
+pub struct Draft {
+    pub chain: ManifestChain,
+    pub plan: Plan,
+    pub manifest: Manifest,
+    pub unlock: Dealt,
+    pub domain: Option<Dealt>,
 }
 
 impl Draft {
-    pub(crate) fn begin(&self) -> Reshare {
+    pub fn begin(&self) -> Reshare {
         let mut shares = Vec::new();
         let dealt = [&self.unlock].into_iter().chain(&self.domain);
         for ((kind, planned), dealt) in self.plan.sets().zip(dealt) {
@@ -150,7 +144,7 @@ impl Draft {
     }
 
     /// The request to the holders, with the approvals of all the plan's approvers.
-    pub(crate) fn request(&self) -> ChangeRequest {
+    pub fn request(&self) -> ChangeRequest {
         let approvers = self.plan.approval.iter().flat_map(|it| &it.approvers);
         let approve = |one: &Approver| {
             SignedApproval::sign(&self.plan, &one.name, &key(one.name.as_str()), time(0)).unwrap()
@@ -170,14 +164,14 @@ impl Draft {
 
 /// A set and all its shares.
 #[derive(Clone)]
-pub(crate) struct Dealt {
-    pub(crate) set: SetDescription,
-    pub(crate) shares: Vec<Zeroizing<Vec<u8>>>,
+pub struct Dealt {
+    pub set: SetDescription,
+    pub shares: Vec<Zeroizing<Vec<u8>>>,
     public_key: DomainPublicKey,
 }
 
 impl Dealt {
-    pub(crate) fn new(plan: &SetPlan, epoch: Epoch) -> Self {
+    pub fn new(plan: &SetPlan, epoch: Epoch) -> Self {
         let rng = &mut UnwrapErr(SysRng);
         let secret = QuorumSecret::random(rng);
         let set_id = SetId::random(rng);
@@ -202,7 +196,7 @@ impl Dealt {
     }
 
     /// A share with its final ids, which depend on a manifest that is written after the dealing.
-    pub(crate) fn share(&self, number: u8, chain: &ManifestChain) -> Share {
+    pub fn share(&self, number: u8, chain: &ManifestChain) -> Share {
         Share {
             genesis: chain.authority_id(),
             set_id: self.set.set_id(),
@@ -219,11 +213,11 @@ impl Dealt {
 }
 
 /// A session from `time(0)` to `time(600)`.
-pub(crate) fn open(chain: &ManifestChain, purpose: SessionPurpose) -> QuorumSession {
+pub fn open(chain: &ManifestChain, purpose: SessionPurpose) -> QuorumSession {
     QuorumSession::open(opening(chain, purpose), signer("node")).unwrap()
 }
 
-pub(crate) fn opening(chain: &ManifestChain, purpose: SessionPurpose) -> Opening<'_> {
+pub fn opening(chain: &ManifestChain, purpose: SessionPurpose) -> Opening<'_> {
     Opening {
         chain,
         node: &chain.current().node_keys[0].node,
@@ -242,7 +236,7 @@ pub(crate) fn opening(chain: &ManifestChain, purpose: SessionPurpose) -> Opening
 }
 
 /// A manifest that follows `current` and changes nothing.
-pub(crate) fn successor(current: &Manifest) -> Manifest {
+pub fn successor(current: &Manifest) -> Manifest {
     Manifest {
         predecessor: Some(current.hash()),
         ..current.clone()
@@ -250,7 +244,7 @@ pub(crate) fn successor(current: &Manifest) -> Manifest {
 }
 
 /// The chain after `next` has been signed and committed.
-pub(crate) fn followed_by(chain: &ManifestChain, next: Manifest) -> ManifestChain {
+pub fn followed_by(chain: &ManifestChain, next: Manifest) -> ManifestChain {
     let signers = chain
         .current()
         .set(next.authorised_by.unwrap_or(SetKind::Unlock));
@@ -260,7 +254,7 @@ pub(crate) fn followed_by(chain: &ManifestChain, next: Manifest) -> ManifestChai
 }
 
 /// A manifest with the signatures of a whole set, and of its own first node.
-pub(crate) fn signed(manifest: Manifest, signers: &SetDescription) -> SignedManifest {
+pub fn signed(manifest: Manifest, signers: &SetDescription) -> SignedManifest {
     let keys = signers
         .roster()
         .iter()
@@ -276,23 +270,23 @@ pub(crate) fn signed(manifest: Manifest, signers: &SetDescription) -> SignedMani
     }
 }
 
-pub(crate) fn sign_proposal(signed: &mut SignedProposal, who: &str) {
+pub fn sign_proposal(signed: &mut SignedProposal, who: &str) {
     signed.signature = Hex(signature(who, &signed.proposal.signed_bytes()));
 }
 
-pub(crate) fn signer(who: &'static str) -> impl FnOnce(&[u8]) -> Result<Vec<u8>, Infallible> {
+pub fn signer(who: &'static str) -> impl FnOnce(&[u8]) -> Result<Vec<u8>, Infallible> {
     move |bytes| Ok(signature(who, bytes).to_vec())
 }
 
-pub(crate) fn signature(who: &str, bytes: &[u8]) -> [u8; 64] {
+pub fn signature(who: &str, bytes: &[u8]) -> [u8; 64] {
     base::signature::Ed25519Signer::from_seed(key(who).seed()).sign(bytes)
 }
 
-pub(crate) fn key(who: &str) -> HolderSigningKey {
+pub fn key(who: &str) -> HolderSigningKey {
     HolderSigningKey::from_seed(Zeroizing::new(sha256(who.as_bytes()).0))
 }
 
-pub(crate) fn identity(who: &str) -> String {
+pub fn identity(who: &str) -> String {
     let prefix = Hrp::parse("age-secret-key-").unwrap();
     bech32::encode::<Bech32>(prefix, &sha256(who.as_bytes()).0)
         .unwrap()
@@ -300,7 +294,7 @@ pub(crate) fn identity(who: &str) -> String {
 }
 
 /// Only yuki has a hardware key.
-pub(crate) fn recipient(who: &str) -> ShareRecipient {
+pub fn recipient(who: &str) -> ShareRecipient {
     if who == "yuki" {
         return YUBIKEY.parse().unwrap();
     }
@@ -309,18 +303,18 @@ pub(crate) fn recipient(who: &str) -> ShareRecipient {
 }
 
 /// A tagged recipient. The sign 2 or 3 chooses between the generator of P-256 and its negative.
-pub(crate) fn tagged(sign: u8) -> ShareRecipient {
+pub fn tagged(sign: u8) -> ShareRecipient {
     p256_recipient("age1tag", sign)
 }
 
-pub(crate) fn p256_recipient(prefix: &str, sign: u8) -> ShareRecipient {
+pub fn p256_recipient(prefix: &str, sign: u8) -> ShareRecipient {
     let x = "6b17d1f2e12c4247f8bce6e563a440f277037d812deb33a0f4a13945d898c296";
     let point = hex::decode(format!("{sign:02}{x}")).unwrap();
     let text = bech32::encode::<Bech32>(Hrp::parse(prefix).unwrap(), &point);
     text.unwrap().parse().unwrap()
 }
 
-pub(crate) fn two_of(people: &[&str]) -> SetPlan {
+pub fn two_of(people: &[&str]) -> SetPlan {
     let planned = |who: &&str| PlannedHolder {
         name: who.parse().unwrap(),
         sign_key: key(who).public(),
@@ -333,7 +327,7 @@ pub(crate) fn two_of(people: &[&str]) -> SetPlan {
     }
 }
 
-pub(crate) fn approved_by(people: [&str; 2]) -> Option<ApprovalPlan> {
+pub fn approved_by(people: [&str; 2]) -> Option<ApprovalPlan> {
     let approvers = people.map(|who| Approver {
         name: who.parse().unwrap(),
         sign_key: key(who).public(),
@@ -353,7 +347,7 @@ fn hsms(epoch: u8) -> Vec<HsmKey> {
     keys
 }
 
-pub(crate) fn hsm(serial: &str, epoch: u8) -> HsmKey {
+pub fn hsm(serial: &str, epoch: u8) -> HsmKey {
     HsmKey {
         hsm: name(serial),
         token_label: name("token"),
@@ -362,7 +356,7 @@ pub(crate) fn hsm(serial: &str, epoch: u8) -> HsmKey {
     }
 }
 
-pub(crate) fn token(serial: &str) -> TokenChoice {
+pub fn token(serial: &str) -> TokenChoice {
     TokenChoice {
         label: "token".to_owned(),
         serial: serial.to_owned(),
@@ -370,24 +364,24 @@ pub(crate) fn token(serial: &str) -> TokenChoice {
     }
 }
 
-pub(crate) fn node(called: &str) -> NodeKey {
+pub fn node(called: &str) -> NodeKey {
     let public = key(called).public().as_bytes().to_vec();
     NodeKey::new(name(called), NodeAlgorithm::Ed25519, public).unwrap()
 }
 
-pub(crate) fn other_authority() -> AuthorityId {
+pub fn other_authority() -> AuthorityId {
     AuthorityId::from_bytes([9; 32])
 }
 
-pub(crate) fn name(text: &str) -> Name {
+pub fn name(text: &str) -> Name {
     text.parse().unwrap()
 }
 
-pub(crate) fn index(number: u8) -> ShareIndex {
+pub fn index(number: u8) -> ShareIndex {
     ShareIndex::new(number).unwrap()
 }
 
 /// So many seconds after the founding.
-pub(crate) fn time(seconds: i64) -> Timestamp {
+pub fn time(seconds: i64) -> Timestamp {
     Timestamp::from_unix_seconds((1_800_000_000 + seconds).try_into().unwrap()).unwrap()
 }
