@@ -47,9 +47,6 @@ mod holder;
 pub mod join;
 pub mod keys;
 pub mod recover;
-#[cfg(test)]
-#[path = "../tests/all/refusal.rs"]
-mod refusal;
 pub mod rehearse;
 pub mod restore;
 pub mod script;

@@ -5,21 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use audit::Event;
-use ceremony::found::{self, Init, Purpose};
 use ceremony::keys::HolderSecrets;
-use ceremony::keys::sharefile::{self, OpenedShare};
-use ceremony::terminal::KeysAtHand;
-use ceremony::terminal::screens::wall_clock;
+use ceremony::keys::sharefile::OpenedShare;
 use http_body_util::{BodyExt, Full};
-use operator_protocol::approval::{Approved, SignedApproval};
+use operator_protocol::approval::SignedApproval;
 use operator_protocol::change::reshare::{CONFIRMATION, Confirmation};
 use operator_protocol::holder::HolderPublic;
 use operator_protocol::operator::{
     Answer, HsmChangeReply, Op, ReshareDone, ReshareReply, SessionReply,
 };
 use operator_protocol::plan::{
-    self, Approvable, HsmTemplate, PlannedChange, Predecessor, TemplateInput, TemplateSet,
-    TokenChoice,
+    self, Approvable, HsmTemplate, PlannedChange, Predecessor, TemplateInput, TokenChoice,
 };
 use operator_protocol::session::{
     ENVELOPE, Envelope, QuorumSession, SessionPurpose, SignedSession, sealing,
@@ -29,6 +25,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use server_support::routes::Call;
 use state::StateDir;
+use test_ceremony::TestDta;
 use wire::Problem;
 use wire::api::{AuthorityIdHex, Suite};
 use wire::keys::{Algorithm, SigningKey};
@@ -67,48 +64,13 @@ impl Rig {
         let path = |name: &str| directory.path().join(name);
         let [hsm, spare] =
             ["first", "spare"].map(|serial| MockHsm::start(directory.path(), serial));
-        let holders = ["alice", "bob"].map(person);
-        let domain_holder = person("dora");
+        let dta = TestDta::create(
+            ["alice", "bob"],
+            &hsm.client(),
+            &path("state"),
+            &path("out"),
+        );
 
-        let founding_plan = plan::template(TemplateInput {
-            authority: &"Test".parse().unwrap(),
-            m: 2,
-            holders: &public(&holders),
-            admin: None,
-            domain: Some(TemplateSet {
-                m: 1,
-                holders: std::slice::from_ref(domain_holder.public()),
-            }),
-            approvers: &[],
-            token: &hsm.choice(),
-        })
-        .unwrap();
-        let init = Init {
-            plan: &plan::check(&founding_plan).unwrap(),
-            approved: &Approved::by_nobody(),
-            purpose: Purpose::Found,
-            hsm: &hsm.client(),
-            state_dir: &path("state"),
-            out_dir: &path("out"),
-            tool: "dta test",
-            officer: None,
-        };
-        let keys = holders
-            .iter()
-            .chain([&domain_holder])
-            .map(HolderSecrets::twin);
-        found::run(
-            init,
-            &mut KeysAtHand::new(keys.collect(), wall_clock, |_, _| {}),
-        )
-        .unwrap();
-
-        let shares = holders.each_ref().map(|holder| {
-            let mut files = fs::read_dir(path("out")).unwrap();
-            files
-                .find_map(|file| sharefile::open(&file.unwrap().path(), holder).ok())
-                .unwrap()
-        });
         fs::create_dir(path("anchor")).unwrap();
         let config = json!({
             "state_dir": path("state"),
@@ -125,12 +87,12 @@ impl Rig {
             config: serde_json::from_value(config).unwrap(),
             hsm,
             spare,
-            holders,
-            shares,
-            domain_holder,
-            approvers: ["xena", "yuri"].map(person),
+            holders: dta.holders,
+            shares: dta.shares,
+            domain_holder: dta.domain_holder,
+            approvers: ["xena", "yuri"].map(test_ceremony::holder),
             genesis: StateDir::open(&path("state")).unwrap().chain().clone(),
-            founding_plan,
+            founding_plan: dta.plan_text,
             founding_transcript: fs::read_to_string(path("out/transcript.json")).unwrap(),
             _directory: directory,
         }
@@ -412,10 +374,6 @@ impl Rig {
 /// A time at which every session has expired.
 pub(crate) fn next_week() -> Instant {
     Instant::now() + Duration::from_secs(7 * 86_400)
-}
-
-fn person(name: &str) -> HolderSecrets {
-    HolderSecrets::generate(&name.parse().unwrap()).unwrap()
 }
 
 fn public(people: &[HolderSecrets]) -> Vec<HolderPublic> {

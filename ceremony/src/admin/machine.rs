@@ -246,8 +246,9 @@ fn node_of(chain: &ManifestChain) -> &NodeKey {
 
 #[cfg(test)]
 mod tests {
+    use test_ceremony::refusal::{Row, assert_each_refused, assert_refused, other};
+
     use super::*;
-    use crate::refusal::{Row, assert_each_refused, assert_refused, other};
     use crate::testing::Dealt;
 
     #[test]

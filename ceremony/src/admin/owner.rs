@@ -214,9 +214,9 @@ fn is_about_the_pin(error: &HsmError) -> bool {
 mod tests {
     use hsm::harness::SoftHsm;
     use state::AnchorObject;
+    use test_ceremony::refusal::{Row, assert_each_refused, assert_refused, other_hash};
 
     use super::*;
-    use crate::refusal::{Row, assert_each_refused, assert_refused, other_hash};
     use crate::testing::{Dealt, new_log, sign_as_node};
 
     /// A machine with two HSMs. The claimant reaches the second through its running process.

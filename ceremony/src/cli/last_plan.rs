@@ -57,9 +57,10 @@ pub fn find(site: &Site, chain: &ManifestChain) -> Option<Plan> {
 
 #[cfg(test)]
 mod tests {
+    use test_ceremony::refusal::{other, other_set};
+
     use super::*;
     use crate::change::reshare::testroom::Room;
-    use crate::refusal::{other, other_set};
 
     #[test]
     fn only_the_plan_that_dealt_the_current_set_names_the_approvers() {

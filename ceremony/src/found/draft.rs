@@ -505,9 +505,9 @@ fn cannot_sign(error: NotAHolder) -> Error {
 mod tests {
     use getrandom::SysRng;
     use getrandom::rand_core::UnwrapErr;
+    use test_ceremony::refusal::{assert_refused, other_hash, stranger};
 
     use super::*;
-    use crate::refusal::{assert_refused, other_hash, stranger};
     use crate::testing::{self, Dealt};
 
     fn first() -> (SetKind, ShareIndex) {

@@ -534,10 +534,10 @@ fn so_pin_pending(error: Error) -> Error {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use hsm::harness::SoftHsm;
+    use test_ceremony::refusal::{assert_refused, other};
 
     use super::*;
     use crate::change::reshare::testroom::{Room, now};
-    use crate::refusal::{assert_refused, other};
     use crate::terminal::KeysAtHand;
 
     #[test]

@@ -106,11 +106,11 @@ fn identify(order: &Order, known: &[Vouched], name: &str, typed: &str) -> Result
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use test_ceremony::refusal::{Row, assert_each_refused, assert_refused};
     use wire::api::{CommitmentHex, Suite};
 
     use super::*;
     use crate::join::group;
-    use crate::refusal::{Row, assert_each_refused, assert_refused};
     use crate::testing::Dealt;
 
     /// An order for two parties, and the first party's own view of its keys.
@@ -141,7 +141,7 @@ mod tests {
         let rows: &[Row<Order>] = &[
             ("*true keys", |order| drop(order.members.remove(0))),
             ("*true keys", |order| {
-                let key = crate::refusal::stranger().public().sign_key;
+                let key = test_ceremony::refusal::stranger().public().sign_key;
                 let key = wire::keys::VerifyingKey::from_raw(key.as_bytes()).unwrap();
                 order.members[0].node_keys.push(split::NodeKey(key));
             }),

@@ -151,8 +151,9 @@ impl NewCopy<'_> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use test_ceremony::refusal::{other_hash, stranger};
+
     use super::*;
-    use crate::refusal::{other_hash, stranger};
     use crate::testing::Dealt;
 
     #[test]

@@ -176,8 +176,9 @@ pub struct CopyName {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use test_ceremony::refusal::{assert_refused, stranger};
+
     use super::*;
-    use crate::refusal::{assert_refused, stranger};
 
     #[test]
     fn a_seat_takes_the_planned_key_and_no_other_of_the_same_name() {

@@ -88,9 +88,10 @@ fn not_in_chain(share: &Path) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use test_ceremony::refusal::other;
+
     use super::*;
     use crate::change::reshare::testroom::Room;
-    use crate::refusal::other;
 
     #[test]
     fn a_set_id_vouches_only_for_the_manifest_that_it_was_dealt_for() {

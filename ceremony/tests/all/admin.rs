@@ -9,12 +9,12 @@ use hsm::{HsmError, LastTry, Pin};
 use operator_protocol::apart::{keep_from_admin, keep_from_approvers};
 use operator_protocol::plan::{ApprovalPlan, Approver, PlannedHolder, SetPlan};
 use quorum::Threshold;
+use test_ceremony::refusal::assert_refused;
 use zeroize::Zeroizing;
 
 use crate::admin_room::{self, Room};
 use crate::exits::assert_is;
 use crate::machine;
-use crate::refusal::assert_refused;
 
 #[test]
 fn after_a_founding_only_the_admin_set_has_the_so_pin() {

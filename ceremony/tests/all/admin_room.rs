@@ -8,7 +8,7 @@ use ceremony::admin::{
     AdminHsm, AdminReport, AdminUse, Finish, Order, PlannedSet, finish, perform, standing,
 };
 use ceremony::failure::Failure;
-use ceremony::found::{self, FirstOfficer, Init, Purpose, Report};
+use ceremony::found::{self, FirstOfficer, Report};
 use ceremony::keys::HolderSecrets;
 use ceremony::keys::sharefile::{self, ShareFileName};
 use ceremony::rehearse::{Rehearsal, Screen, rehearse};
@@ -22,6 +22,7 @@ use operator_protocol::logbook::AUDIT_DIR;
 use operator_protocol::plan::{Plan, PlannedHolder, SetPlan};
 use quorum::{SetDescription, Threshold};
 use state::{AdminNote, StateDir};
+use test_ceremony::init_inputs;
 use test_support::copy_directory;
 use zeroize::Zeroizing;
 
@@ -60,16 +61,10 @@ impl Room {
     }
 
     pub fn found_without_officer(&self) -> Result<Report, Failure> {
-        let init = Init {
-            plan: &self.machine.plan,
-            approved: &Approved::by_nobody(),
-            purpose: Purpose::Found,
-            hsm: &self.machine.hsm.client(),
-            state_dir: &self.path("dta-state"),
-            out_dir: &self.path("dta-out"),
-            tool: "dta test",
-            officer: None,
-        };
+        let hsm = self.machine.hsm.client();
+        let state_dir = self.path("dta-state");
+        let out_dir = self.path("dta-out");
+        let init = init_inputs(&self.machine.plan, &hsm, &state_dir, &out_dir);
         let mut prompter = KeysAtHand::new(self.machine.keys(), wall_clock, |_, _| {});
         found::run(init, &mut prompter)
     }

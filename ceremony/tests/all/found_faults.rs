@@ -4,16 +4,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ceremony::found::{self, Init, Purpose};
+use ceremony::found;
 use ceremony::keys::HolderSecrets;
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
 use hsm::HsmClient;
-use operator_protocol::approval::Approved;
 use operator_protocol::plan;
 use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;
 use state::StateDir;
+use test_ceremony::init_inputs;
 
 use crate::machine::{Eventful, Machine, holder, plan_text, token_of};
 
@@ -97,16 +97,7 @@ fn an_hsm_that_dies_half_way_is_named_and_what_is_left_on_it_too() {
         at: 2,
         event: || softhsm.kill(),
     };
-    let init = Init {
-        plan: &plan,
-        approved: &Approved::by_nobody(),
-        purpose: Purpose::Found,
-        hsm: &hsm,
-        state_dir: &state_dir,
-        out_dir: &out_dir,
-        tool: "dta test",
-        officer: None,
-    };
+    let init = init_inputs(&plan, &hsm, &state_dir, &out_dir);
     let failure = found::run(init, &mut prompter).unwrap_err();
     assert!(
         failure.error.downcast_ref::<hsm::HsmError>().is_some(),
@@ -177,16 +168,7 @@ fn a_ceremony_to_be_killed() {
     };
     let state_dir = dir.join("a-state");
     let out_dir = dir.join("a-out");
-    let init = Init {
-        plan: &plan,
-        approved: &Approved::by_nobody(),
-        purpose: Purpose::Found,
-        hsm: &hsm,
-        state_dir: &state_dir,
-        out_dir: &out_dir,
-        tool: "dta test",
-        officer: None,
-    };
+    let init = init_inputs(&plan, &hsm, &state_dir, &out_dir);
     found::run(init, &mut prompter).unwrap();
 }
 
@@ -226,16 +208,7 @@ mod slow {
             // Reusing the directories is refused if they contain anything. Otherwise they are untouched.
             let hsm = machine.hsm.client();
             let out = dir.path().join("a-out");
-            let init = Init {
-                plan: &machine.plan,
-                approved: &Approved::by_nobody(),
-                purpose: Purpose::Found,
-                hsm: &hsm,
-                state_dir: &state,
-                out_dir: &out,
-                tool: "dta test",
-                officer: None,
-            };
+            let init = init_inputs(&machine.plan, &hsm, &state, &out);
             let again = found::run(
                 init,
                 &mut KeysAtHand::new(machine.keys(), wall_clock, |_, _| {}),

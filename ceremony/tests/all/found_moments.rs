@@ -11,16 +11,16 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use base::{Error, Exit};
-use ceremony::found::{self, Init, Purpose};
+use ceremony::found;
 use ceremony::keys::{HolderSecrets, Passphrase, key_path, sharefile};
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
 use hsm::{HsmClient, HsmError};
-use operator_protocol::approval::Approved;
 use operator_protocol::plan;
 use operator_protocol::transcript::StepRecord;
 use quorum::{Collector, Timestamp};
 use state::{SealContext, SealingKey, StateDir, StateError, open_k_hsm};
+use test_ceremony::init_inputs;
 use test_support::full_disk::{FullDisk, NEVER};
 use test_support::kills::{Kills, kill_after};
 
@@ -50,16 +50,9 @@ fn a_ceremony_in_a_process_of_its_own() {
     };
     let keys = plan.unlock.holders.iter().map(open).collect();
     let mut prompter = KeysAtHand::new(keys, wall_clock, |_, _| {});
-    let init = Init {
-        plan: &plan,
-        approved: &Approved::by_nobody(),
-        purpose: Purpose::Found,
-        hsm: &hsm,
-        state_dir: &directory.join("state"),
-        out_dir: &directory.join("out"),
-        tool: "dta test",
-        officer: None,
-    };
+    let state_dir = directory.join("state");
+    let out_dir = directory.join("out");
+    let init = init_inputs(&plan, &hsm, &state_dir, &out_dir);
     if let Err(failure) = found::run(init, &mut prompter) {
         println!(
             "> {failure}; try: {:?}; {:#?}",
@@ -262,16 +255,9 @@ mod slow {
                 at,
                 unplug: || softhsm.kill(),
             };
-            let init = Init {
-                plan: &plan,
-                approved: &Approved::by_nobody(),
-                purpose: Purpose::Found,
-                hsm: &hsm,
-                state_dir: &directory.path().join("state"),
-                out_dir: &directory.path().join("out"),
-                tool: "dta test",
-                officer: None,
-            };
+            let state_dir = directory.path().join("state");
+            let out_dir = directory.path().join("out");
+            let init = init_inputs(&plan, &hsm, &state_dir, &out_dir);
             let outcome = found::run(init, &mut prompter);
             place.machine.hsm.restart();
             match outcome {

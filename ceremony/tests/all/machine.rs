@@ -5,16 +5,17 @@ use std::path::PathBuf;
 
 use ceremony::admin::AdminHsm;
 use ceremony::failure::Failure;
-use ceremony::found::{self, FirstOfficer, Init, Purpose, Report};
+use ceremony::found::{self, FirstOfficer, Init, Report};
 use ceremony::keys::HolderSecrets;
 use ceremony::terminal::screens::wall_clock;
 use ceremony::terminal::{KeysAtHand, Prompter, PrompterError, Seat, Turn};
+use hsm::LastTry;
 use hsm::harness::SoftHsm;
-use hsm::{HsmClient, LastTry};
-use operator_protocol::approval::Approved;
 use operator_protocol::plan::{self, Plan, TemplateInput, TemplateSet, TokenChoice};
 use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;
+use test_ceremony::init_inputs;
+pub use test_ceremony::{holder, token_of};
 
 /// A machine with a token, holders with their key files, and a plan.
 pub struct Machine {
@@ -124,18 +125,12 @@ impl Machine {
         let state_dir = self.path(&format!("{name}-state"));
         let out_dir = self.path(&format!("{name}-out"));
         let init = Init {
-            plan,
-            approved: &Approved::by_nobody(),
-            purpose: Purpose::Found,
-            hsm: &hsm,
-            state_dir: &state_dir,
-            out_dir: &out_dir,
-            tool: "dta test",
             officer: Some(FirstOfficer {
                 hsm: &RefCell::new(AdminHsm::new(self.hsm.officer())),
                 pin: &self.hsm.so_pin(),
                 last_try: LastTry::Spare,
             }),
+            ..init_inputs(plan, &hsm, &state_dir, &out_dir)
         };
         found::run(init, prompter)
     }
@@ -161,10 +156,6 @@ impl Machine {
     }
 }
 
-pub fn holder(name: &str) -> HolderSecrets {
-    HolderSecrets::generate(&name.parse().unwrap()).unwrap()
-}
-
 /// A key cannot be cloned, so this writes it out and opens it again. The directory stays, or a recovery would put the
 /// key's `.seen` file into the home of whoever runs the tests.
 pub fn same_key(key: &HolderSecrets) -> HolderSecrets {
@@ -172,15 +163,6 @@ pub fn same_key(key: &HolderSecrets) -> HolderSecrets {
     let passphrase = ceremony::keys::Passphrase::entered("a passphrase for tests".into()).unwrap();
     let (path, _) = key.write_weakly(&dir, &passphrase).unwrap();
     HolderSecrets::open(&path, &passphrase).unwrap()
-}
-
-pub fn token_of(client: &HsmClient) -> TokenChoice {
-    let info = client.token_info().unwrap();
-    TokenChoice {
-        label: info.label,
-        serial: info.serial,
-        seal: Default::default(),
-    }
 }
 
 pub fn plan_text(m: u8, holders: &[HolderSecrets], token: &TokenChoice) -> String {

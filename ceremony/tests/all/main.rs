@@ -16,7 +16,6 @@ mod plans;
 mod recover;
 mod recover_kills;
 mod recover_log;
-mod refusal;
 mod restore;
 mod sets;
 mod verify;

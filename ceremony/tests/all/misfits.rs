@@ -16,11 +16,11 @@ use operator_protocol::transcript::{
     Account, CeremonyKind, RecoveryRecord, SignedTranscript, Transcript,
 };
 use quorum::{Epoch, Manifest, SetDescription, SetKind, SignedManifest, Threshold};
-
-use crate::lost::{Lost, chain_of};
-use crate::refusal::{
+use test_ceremony::refusal::{
     Row, approval_by, assert_each_refused, other, other_hash, other_set, stranger,
 };
+
+use crate::lost::{Lost, chain_of};
 
 /// What both verifiers check.
 const OF_BOTH: &[Row<Papers>] = &[

@@ -6,13 +6,13 @@ use ceremony::recover::check_plan;
 use ceremony::terminal::KeysAtHand;
 use ceremony::terminal::screens::wall_clock;
 use operator_protocol::plan::{Plan, PlannedHolder};
+use test_ceremony::refusal::{
+    Row, approval_by, assert_each_refused, assert_refused, other, other_hash, other_set, stranger,
+};
 
 use crate::admin_room::Room;
 use crate::lost::Lost;
 use crate::machine::Machine;
-use crate::refusal::{
-    Row, approval_by, assert_each_refused, assert_refused, other, other_hash, other_set, stranger,
-};
 
 const UNAPPROVED: Row<Plan> = ("*needs 1 approval", |plan| {
     plan.approval = approval_by(&stranger())

@@ -16,10 +16,10 @@ use operator_protocol::plan::{self, HOLDERS_APPROVE, Plan, SOME_HOLD_TWO};
 use operator_protocol::transcript::{Account, SignedTranscript, StepRecord, Transcript};
 use quorum::SetKind;
 use state::{AnchorObject, StateDir, StateError};
+use test_ceremony::refusal::assert_refused;
 
 use crate::lost::{Lost, chain_of, commitments, plan_for, sealing_key, shares_of};
 use crate::machine::{holder, plan_text, same_key, token_of};
-use crate::refusal::assert_refused;
 
 thread_local! {
     static JUDGED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };

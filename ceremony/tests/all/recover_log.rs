@@ -8,9 +8,9 @@ use audit::{Checkpoint, Event, Log, Options, VerifierKey};
 use ceremony::failure::Failure;
 use ceremony::recover::Recovered;
 use ceremony::script::Script;
+use test_ceremony::refusal::assert_refused;
 
 use crate::lost::Lost;
-use crate::refusal::assert_refused;
 
 fn verifier(lost: &Lost) -> VerifierKey {
     let text = fs::read_to_string(&lost.report.verifier_key).unwrap();

@@ -13,9 +13,11 @@ use quorum::Epoch;
 use serde_json::{Value, json};
 use state::backup::Backup;
 use state::{AnchorObject, checkpoint_label};
+use test_ceremony::refusal::{
+    Row, assert_each_refused, assert_refused, mock_authority, other_hash,
+};
 
 use crate::lost::Lost;
-use crate::refusal::{Row, assert_each_refused, assert_refused, mock_authority, other_hash};
 
 const OWN_LOG: &str = "a-state/audit";
 

@@ -8,21 +8,19 @@ use std::time::Duration;
 use base::error::causes;
 use base::time::unix_seconds;
 use bytes::Bytes;
-use ceremony::found::{self, Init, Purpose};
 use ceremony::keys::HolderSecrets;
-use ceremony::keys::sharefile::{self, OpenedShare};
+use ceremony::keys::sharefile::OpenedShare;
 use ceremony::terminal::screens::wall_clock;
-use ceremony::terminal::{Echo, KeysAtHand, Turn};
+use ceremony::terminal::{Echo, Turn};
 use ceremony::unlock::{Question, Seen, examine};
 use hsm::harness::SoftHsm;
 use http_body_util::{BodyExt, Full};
 use hyper::http::request;
-use operator_protocol::approval::Approved;
 use operator_protocol::operator::{Answer, Op};
-use operator_protocol::plan::{self, TemplateInput, TemplateSet, TokenChoice};
 use operator_protocol::session::SessionPurpose;
 use serde_json::{Value, json};
 use server_support::routes::Call;
+use test_ceremony::TestDta;
 use wire::api::{AuthorityIdHex, PermitDate, Suite};
 use wire::keys::{Algorithm, SigningKey};
 
@@ -259,50 +257,12 @@ impl Site {
         let hsm = SoftHsm::start();
         let directory = directory_in_memory();
         let path = |name: &str| directory.path().join(name);
-        let holders =
-            ["alice", "dora"].map(|name| HolderSecrets::generate(&name.parse().unwrap()).unwrap());
-        // The ceremony keeps the keys that it is given, and a key cannot be cloned.
-        let passphrase =
-            ceremony::keys::Passphrase::entered("a passphrase for tests".into()).unwrap();
-        let (key_file, _) = holders[0]
-            .write_weakly(directory.path(), &passphrase)
-            .unwrap();
-        let holder = HolderSecrets::open(&key_file, &passphrase).unwrap();
-        let token = hsm.client().token_info().unwrap();
-        let plan = plan::template(TemplateInput {
-            authority: &"Test".parse().unwrap(),
-            m: 1,
-            holders: &[holders[0].public().clone()],
-            admin: None,
-            domain: Some(TemplateSet {
-                m: 1,
-                holders: &[holders[1].public().clone()],
-            }),
-            approvers: &[],
-            token: &TokenChoice {
-                label: token.label,
-                serial: token.serial,
-                seal: Default::default(),
-            },
-        });
         fs::create_dir_all(path("disk/anchor")).unwrap();
-        let init = Init {
-            plan: &plan::check(&plan.unwrap()).unwrap(),
-            approved: &Approved::by_nobody(),
-            purpose: Purpose::Found,
-            hsm: &hsm.client(),
-            state_dir: &path("disk/state"),
-            out_dir: &path("out"),
-            tool: "dta test",
-            officer: None,
-        };
-        found::run(
-            init,
-            &mut KeysAtHand::new(holders.into(), wall_clock, |_, _| {}),
-        )
-        .unwrap();
-        let mut files = fs::read_dir(path("out")).unwrap();
-        let share = files.find_map(|file| sharefile::open(&file.unwrap().path(), &holder).ok());
+
+        let dta = TestDta::create(["alice"], &hsm.client(), &path("disk/state"), &path("out"));
+        let [holder] = dta.holders;
+        let [share] = dta.shares;
+
         let config = json!({
             "state_dir": path("disk/state"), "anchor_dir": path("disk/anchor"), "hsm_socket": hsm.socket(),
             "operator_socket": "unused", "proxy_socket": "unused", "public_authority": "dta.example",
@@ -312,7 +272,7 @@ impl Site {
             directory,
             config: serde_json::from_value(config).unwrap(),
             holder,
-            share: share.unwrap(),
+            share,
             keys: CUSTOMERS.map(|_| SigningKey::generate(Algorithm::Ed25519).unwrap()),
             runtime: tokio::runtime::Runtime::new().unwrap(),
             copies: Vec::new(),

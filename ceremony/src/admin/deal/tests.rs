@@ -3,9 +3,9 @@
 use operator_protocol::plan::PlannedHolder;
 use operator_protocol::transcript::StepRecord;
 use quorum::Timestamp;
+use test_ceremony::refusal::{assert_refused, other, other_hash, stranger};
 
 use super::*;
-use crate::refusal::{assert_refused, other, other_hash, stranger};
 use crate::terminal::{Echo, Turn};
 use crate::testing::{Dealt, hardware_recipient};
 

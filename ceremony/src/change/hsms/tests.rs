@@ -21,13 +21,13 @@ use quorum::{
     CheckValue, HolderSignature, HsmKey, Manifest, ManifestChain, Name, NodeAlgorithm, NodeKey,
     NodeSignature, SignedManifest, Version1,
 };
+use test_ceremony::refusal::{
+    Row, approval_by, assert_each_refused, assert_refused, other, other_hash, stranger,
+};
 
 use super::{HsmPapers, verify_hsms};
 use crate::change::reshare::testroom::{now, open_session_for};
 use crate::keys::HolderSecrets;
-use crate::refusal::{
-    Row, approval_by, assert_each_refused, assert_refused, other, other_hash, stranger,
-};
 use crate::testing::{Dealt, node_key, node_sign};
 
 fn with_hsm(current: &Manifest) -> Manifest {

@@ -12,6 +12,9 @@ use operator_protocol::plan::{HsmTemplate, PlannedChange, hsm_template};
 use operator_protocol::session::SessionPurpose;
 use quorum::SignedManifest;
 use serde_json::{Value, json};
+use test_ceremony::refusal::{
+    Row, assert_each_refused, assert_refused, mock_authority, other_hash, other_set, stranger,
+};
 use wire::api::{AuthorityIdHex, Role};
 use wire::key_order::KeyOrder;
 use wire::keys::VerifyingKey;
@@ -20,9 +23,6 @@ use crate::change::hsms::run_hsm;
 use crate::change::reshare::testroom::{Room, open_session_at, propose_in};
 use crate::command::*;
 use crate::keys::{HolderSecrets, Passphrase};
-use crate::refusal::{
-    Row, assert_each_refused, assert_refused, mock_authority, other_hash, other_set, stranger,
-};
 use crate::terminal::screens::wall_clock;
 use crate::testing::Dealt;
 

@@ -1,9 +1,9 @@
 //! Any change to a page is detected, and the error names the line.
 
 use proptest::prelude::*;
+use test_ceremony::refusal::assert_refused;
 
 use super::*;
-use crate::refusal::assert_refused;
 use crate::testing::{Dealt, hardware_recipient};
 
 fn pin(text: &str) -> SharePin {

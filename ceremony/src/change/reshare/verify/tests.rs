@@ -6,13 +6,13 @@ use operator_protocol::change::reshare::{CONFIRMATION, WAIVER};
 use operator_protocol::confirmation::SetConfirmation;
 use operator_protocol::logbook::verifier_key;
 use quorum::{Epoch, Manifest, ManifestHash, ShareIndex};
+use test_ceremony::refusal::{
+    Row, approval_by, assert_each_refused, other, other_hash, other_set, stranger,
+};
 
 use super::*;
 use crate::change::reshare::testroom::{Room, plan_with_domain, propose, sign};
 use crate::keys::HolderSecrets;
-use crate::refusal::{
-    Row, approval_by, assert_each_refused, other, other_hash, other_set, stranger,
-};
 use crate::testing::hardware_recipient;
 
 /// Everybody answered except one new holder, whom all the old holders waived.

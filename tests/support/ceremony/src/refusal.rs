@@ -1,5 +1,4 @@
-//! Helpers for tests of refusals. The unit tests include this file too.
-#![allow(clippy::unwrap_used)]
+//! Helpers for the tests of the ceremonies' refusals.
 
 use std::error::Error;
 use std::fmt::Debug;
@@ -15,11 +14,11 @@ use serde_json::Value;
 use wire::{Problem, ProblemType};
 
 /// The expected refusal, and the one change to a valid input that causes it.
-pub(crate) type Row<T> = (&'static str, fn(&mut T));
+pub type Row<T> = (&'static str, fn(&mut T));
 
 /// Asserts that `check` accepts `valid`, and refuses it after the change of each row.
 #[track_caller]
-pub(crate) fn assert_each_refused<T: Clone, V, E: Error>(
+pub fn assert_each_refused<T: Clone, V, E: Error>(
     valid: &T,
     check: impl Fn(&T) -> Result<V, E>,
     rows: &[Row<T>],
@@ -35,8 +34,10 @@ pub(crate) fn assert_each_refused<T: Clone, V, E: Error>(
 }
 
 /// Asserts that the error, with its causes, begins with `refusal`. A `*` there stands for any text.
+///
+/// `test_support::assert_refused` differs: it searches the whole message, and ignores the causes.
 #[track_caller]
-pub(crate) fn assert_refused<V>(outcome: Result<V, impl Error>, refusal: &str) {
+pub fn assert_refused<V>(outcome: Result<V, impl Error>, refusal: &str) {
     let Err(error) = outcome else {
         panic!("expected {refusal:?}, but the input was accepted");
     };
@@ -51,26 +52,26 @@ pub(crate) fn assert_refused<V>(outcome: Result<V, impl Error>, refusal: &str) {
 }
 
 /// A name that no fixture uses.
-pub(crate) fn other<T: FromStr<Err: Debug>>() -> T {
+pub fn other<T: FromStr<Err: Debug>>() -> T {
     "other".parse().unwrap()
 }
 
 /// A hash, or an id of 32 bytes, that no fixture uses.
-pub(crate) fn other_hash<T: FromStr<Err: Debug>>() -> T {
+pub fn other_hash<T: FromStr<Err: Debug>>() -> T {
     "07".repeat(32).parse().unwrap()
 }
 
-pub(crate) fn other_set() -> quorum::SetId {
+pub fn other_set() -> quorum::SetId {
     quorum::SetId::from_bytes([7; 16])
 }
 
 /// A person who is in no set.
-pub(crate) fn stranger() -> HolderSecrets {
+pub fn stranger() -> HolderSecrets {
     HolderSecrets::generate(&other()).unwrap()
 }
 
 /// The `[approval]` table of a plan that needs this one person's approval.
-pub(crate) fn approval_by(approver: &HolderSecrets) -> Option<ApprovalPlan> {
+pub fn approval_by(approver: &HolderSecrets) -> Option<ApprovalPlan> {
     Some(ApprovalPlan {
         m: 1,
         approvers: vec![Approver {
@@ -83,7 +84,7 @@ pub(crate) fn approval_by(approver: &HolderSecrets) -> Option<ApprovalPlan> {
 
 /// Listens on a new socket like an authority, and sends these replies in turn, whatever the requests are.
 /// A `null` stands for the problem "not found".
-pub(crate) fn mock_authority(socket: &Path, replies: Vec<Value>) {
+pub fn mock_authority(socket: &Path, replies: Vec<Value>) {
     let listener = UnixListener::bind(socket).unwrap();
     std::thread::spawn(move || {
         for value in replies {
