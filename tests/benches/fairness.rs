@@ -209,7 +209,7 @@ impl Kind {
 /// Logs them in chunks of 256, as a nightly job would have fetched them.
 fn log_permits(dta: &mut Dta, customer: &Customer, count: usize) {
     customer
-        .request(&["time-permit", "--identity", &new_identity()])
+        .request(&format!("time-permit --identity {:?}", new_identity()))
         .ok();
     // A change returns only once the log is signed.
     customer.lift_rate(dta);

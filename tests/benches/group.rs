@@ -50,7 +50,7 @@ fn main() {
     dtas.iter().for_each(|dta| customer.lift_rate(dta));
     customer.split(
         &dtas.each_ref(),
-        &["--threshold", "2", "--add", &section, "--new"],
+        &format!("--threshold 2 --add {section:?} --new"),
     );
     let client = |file| Client::new(Config::load(&customer.path(file)).unwrap()).unwrap();
     let pair = client("customer.toml.old");

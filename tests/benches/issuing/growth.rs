@@ -68,7 +68,7 @@ fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
     let log = dta.arg("state/audit");
     let vkey = dta.arg("out/authority.vkey");
     let verify = seconds(|| {
-        dta.dta(&["audit", "verify", "--log", &log, "--vkey", &vkey])
+        dta.dta(&format!("audit verify --log {log:?} --vkey {vkey:?}"))
             .ok()
     });
     let mut times = restart(stand);
@@ -78,7 +78,7 @@ fn entries(stand: &mut Stand, operation: Operation, count: usize) -> Value {
     let proofs = || stand.dta.ask_unsigned("/v1/log", "from=1").json()["proofs"].take();
     stand.customer.lift_rate(&stand.dta);
     wait_for("the tiles", || proofs() != json!([]));
-    times["statement"] = seconds(|| stand.customer.request(&["log"]).ok());
+    times["statement"] = seconds(|| stand.customer.request("log").ok());
     times
 }
 

@@ -66,7 +66,7 @@ impl Stand {
             ),
         )
         .unwrap();
-        dta.operator(&["customer", "policy", "set", "acme", "--file", &file])
+        dta.operator(&format!("customer policy set acme --file {file:?}"))
             .ok();
         Self { dta, customer }
     }

@@ -89,7 +89,7 @@ fn terminal(rig: &Rig, line: &str) -> Pty {
         environment: &[],
         term: "dumb",
     };
-    Pty::start(place, &Vec::from_iter(line.split(' ')))
+    Pty::start(place, line)
 }
 
 fn unlock_by(rig: &Rig, number: u8) -> String {

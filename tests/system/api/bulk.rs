@@ -9,7 +9,7 @@ use crate::common::{Dta, write_private};
 fn allow(dta: &Dta, customer: &Customer, policy: &str) {
     write_private(&customer.path("policy.toml"), policy);
     let file = customer.arg("policy.toml");
-    dta.operator(&["customer", "policy", "set", "acme", "--file", &file])
+    dta.operator(&format!("customer policy set acme --file {file:?}"))
         .ok();
 }
 
@@ -72,15 +72,7 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
     let file = customer.arg("ids.txt");
     let out = customer.arg("permits.ndjson");
     let fetch = || {
-        let what = [
-            "time-permit",
-            "--from-file",
-            &file,
-            "--days",
-            "1",
-            "--out",
-            &out,
-        ];
+        let what = format!("time-permit --from-file {file:?} --days 1 --out {out:?}");
         customer.request(&what)
     };
     // One D-TA issues 256 at a time, and no more within the hour.
@@ -113,7 +105,7 @@ fn a_list_that_was_interrupted_is_gone_on_with_and_nothing_is_overwritten() {
         .collect();
     assert_eq!(written, list);
     // The permit equals the one fetched on its own.
-    let what = ["time-permit", "--identity", &list[299], "--raw"];
+    let what = format!("time-permit --identity {:?} --raw", list[299]);
     let alone = customer.request(&what).ok();
     assert_eq!(lines[301]["share"], alone.trim());
 
@@ -132,15 +124,7 @@ fn a_short_list_is_fetched_in_the_parts_that_the_policy_allows() {
     write_private(&customer.path("ids.txt"), &people(8).join("\n"));
     let file = customer.arg("ids.txt");
     let out = customer.arg("permits.ndjson");
-    let what = [
-        "time-permit",
-        "--from-file",
-        &file,
-        "--days",
-        "2",
-        "--out",
-        &out,
-    ];
+    let what = format!("time-permit --from-file {file:?} --days 2 --out {out:?}");
     let said = customer.request(&what).ok();
     assert!(said.contains("permits: 16, for 8 identities"), "{said}");
 }

@@ -35,8 +35,8 @@ fn two_d_tas_whose_clocks_are_five_seconds_apart_serve_one_customer() {
     }
     // Further ahead than that is refused, with the reason.
     clock.set(30);
-    let share = ["server-share", "--dta", "behind"];
-    let said = customer.request_under(&clock.environment(), &share);
+    let share = "server-share --dta behind";
+    let said = customer.request_under(&clock.environment(), share);
     let said = said.failed(4);
     assert!(said.contains("check your clock"), "{said}");
 }
@@ -128,19 +128,12 @@ fn a_request_at_midnight_gets_the_day_that_it_names_or_a_clear_refusal() {
     let clock = Clock::new(&evening.customer.path("clock"), Monotonic::Stays);
     let behind = i64::try_from(evening.midnight - 15).unwrap() - i64::try_from(now()).unwrap();
     clock.set(behind);
-    let ask = ["time-permit", "--identity", &alice];
+    let ask = format!("time-permit --identity {alice:?}");
     let said = evening.customer.request_under(&clock.environment(), &ask);
     let said = said.failed(4);
     assert!(said.contains(&tomorrow), "{said}");
     assert!(said.contains("D-TA midnight"), "{said}");
-    let ask = [
-        "time-permit",
-        "--json",
-        "--identity",
-        &alice,
-        "--from",
-        &tomorrow,
-    ];
+    let ask = format!("time-permit --json --identity {alice:?} --from {tomorrow:?}");
     let given = evening.customer.request_under(&clock.environment(), &ask);
     let given: Value = serde_json::from_str(&given.ok()).unwrap();
     assert_eq!(given["permits"][0]["day"], tomorrow);

@@ -139,7 +139,7 @@ fn a_proxy_in_other_hands_swaps_no_recipient_under_a_ticket() {
     let evil = EvilProxy::of(&mut room.dtas[0]);
     let identity = new_identity();
     room.tickets(&identity, "client-share", "tickets");
-    let what = ["client-share", "--identity", &identity, "--raw"];
+    let what = format!("client-share --identity {identity:?} --raw");
     evil.begin(Mischief::Change(Box::new(swap_recipient)));
     let said = room.redeem(&what, "tickets");
     assert_ne!(said.code, 0, "{said:?}");
@@ -158,7 +158,7 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
     let one = new_identity();
     let two = new_identity();
     let ask = |identity: &str| {
-        let what = ["client-share", "--identity", identity, "--raw"];
+        let what = format!("client-share --identity {identity:?} --raw");
         room.customer.request(&what)
     };
     let reply_to = |what: &dyn Fn()| {
@@ -177,7 +177,7 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
     room.tickets(&one, "client-share", "one.tickets");
     room.tickets(&two, "client-share", "two.tickets");
     let redeem = |identity: &str, file: &str| {
-        room.redeem(&["client-share", "--identity", identity, "--raw"], file)
+        room.redeem(&format!("client-share --identity {identity:?} --raw"), file)
     };
     let earlier = reply_to(&|| drop(redeem(&one, "one.tickets").ok()));
     evil.begin(Mischief::AnswerWith(earlier));
@@ -185,7 +185,7 @@ fn a_proxy_in_other_hands_answers_no_request_with_the_reply_to_another() {
     assert_eq!((said.code, said.stdout.as_str()), (4, ""), "{said:?}");
     // A refusal cannot be passed off as the reply to another request either.
     let refusal = reply_to(&|| {
-        let said = room.redeem(&["client-share", "--identity", &two], "one.tickets");
+        let said = room.redeem(&format!("client-share --identity {two:?}"), "one.tickets");
         assert_ne!(said.code, 0);
     });
     evil.begin(Mischief::AnswerWith(refusal));

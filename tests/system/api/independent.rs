@@ -15,17 +15,10 @@ fn asks_and_believes(algorithm: &str) {
     let dta = Dta::unlocked("alien");
     let customer = Customer::of(&[], "acme");
     let out = customer.arg("alien.key");
-    let new = [
-        "request",
-        "new-key",
-        "--out",
-        &out,
-        "--algorithm",
-        algorithm,
-    ];
+    let new = format!("request new-key --out {out:?} --algorithm {algorithm}");
     crate::common::process::run(&new, &[]).ok();
     let public = customer.arg("alien.pub");
-    dta.operator(&["customer", "add", "acme", "--key", &public])
+    dta.operator(&format!("customer add acme --key {public:?}"))
         .ok();
     write_private(&customer.path("ca.pem"), &dta.ca_pem);
     dta.wait_for_the_proxy();

@@ -15,7 +15,7 @@ use crate::common::process::Ran;
 fn add(dta: &Dta, customer: &Customer, text: &str) -> Ran {
     let file = customer.arg("tried.key-order");
     std::fs::write(&file, text).unwrap();
-    dta.operator(&["customer", "key", "add", "acme", "--signed-by", &file])
+    dta.operator(&format!("customer key add acme --signed-by {file:?}"))
 }
 
 fn order(dta: &Dta, key: &SigningKey, roles: &[Role]) -> KeyOrder {
@@ -49,7 +49,7 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_order() {
     let public = next.arg("customer.pub");
 
     // An operator alone cannot add a key.
-    let said = dta.operator(&["customer", "key", "add", "acme", "--key", &public]);
+    let said = dta.operator(&format!("customer key add acme --key {public:?}"));
     let said = said.failed(4);
     assert!(
         said.contains("an operator cannot add a key alone"),
@@ -61,7 +61,7 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_order() {
     );
 
     let file = customer.sign_key(&dta, &public, &["--role", "permit"]);
-    let add = ["customer", "key", "add", "acme", "--signed-by", &file];
+    let add = format!("customer key add acme --signed-by {file:?}");
     let shown = dta.operator(&add).ok();
     let keyid = next.key.verifying_key().keyid();
     assert!(
@@ -91,7 +91,7 @@ fn a_customers_key_signs_for_a_further_one_which_has_the_roles_of_the_order() {
     // The order works only once, even after the key is gone.
     let said = dta.operator(&add).failed(6);
     assert!(said.contains(&keyid), "{said}");
-    dta.operator(&["customer", "key", "revoke", "acme", &keyid])
+    dta.operator(&format!("customer key revoke acme {keyid:?}"))
         .ok();
     dta.operator(&add).failed(6);
 }
@@ -163,7 +163,7 @@ fn an_order_that_the_customer_did_not_give_is_refused_and_the_reason_said() {
     );
     let next = order(&dta, &new_key(), &[Role::Permit]);
     let keyid = new.verifying_key().keyid();
-    dta.operator(&["customer", "key", "revoke", "acme", &keyid])
+    dta.operator(&format!("customer key revoke acme {keyid:?}"))
         .ok();
     refused(&signed(next, &new), ", which was revoked");
 }
@@ -181,26 +181,23 @@ fn two_approvers_of_the_plan_give_a_key_its_roles_and_one_of_them_does_not() {
     let lift = Customer::of(&[], "lift");
     let public = lift.arg("customer.pub");
     let file = dta.arg("acme.key-order");
-    let made = dta.operator(&[
-        "customer", "key", "order", "acme", "--key", &public, "--role", "lift", "--out", &file,
-    ]);
+    let made = dta.operator(&format!(
+        "customer key order acme --key {public:?} --role lift --out {file:?}"
+    ));
     let made = made.ok();
     assert!(made.contains("\nroles lift\n"), "{made}");
 
     let approve = |name: &str, order: &str, out: &str| {
         std::fs::create_dir_all(dta.path(out)).unwrap();
         let key = format!("{name}.holder");
-        let line = [
-            "ceremony",
-            "approve",
-            order,
-            "--of",
-            "plan.toml",
-            "--holder-key",
-            &key,
-        ];
-        let more = ["--passphrase-file", "passphrase", "--out", out, "--json"];
-        let said = here(&dta, &[&line[..], &more].concat()).ok();
+        let said = here(
+            &dta,
+            &format!(
+                "ceremony approve {order:?} --of plan.toml --holder-key {key:?} \
+                 --passphrase-file passphrase --out {out:?} --json"
+            ),
+        )
+        .ok();
         let said: serde_json::Value = serde_json::from_str(&said).unwrap();
         dta.arg(said["approval"].as_str().unwrap())
     };
@@ -295,9 +292,7 @@ fn a_d_ta_without_approvers_says_that_only_the_customer_can_sign() {
     let key = new_key();
     let public = customer.arg("third.pub");
     std::fs::write(&public, key.verifying_key().to_pem()).unwrap();
-    let line = [
-        "customer", "key", "order", "acme", "--key", &public, "--out", &file,
-    ];
+    let line = format!("customer key order acme --key {public:?} --out {file:?}");
     dta.operator(&line).ok();
     let text = |name| std::fs::read_to_string(dta.path(name)).unwrap();
     let request = serde_json::json!({

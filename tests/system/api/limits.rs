@@ -12,7 +12,7 @@ use crate::common::{Dta, write_private};
 fn set(dta: &Dta, customer: &Customer, policy: &str) -> Ran {
     write_private(&customer.path("policy.toml"), policy);
     let file = customer.arg("policy.toml");
-    dta.operator(&["customer", "policy", "set", "acme", "--file", &file])
+    dta.operator(&format!("customer policy set acme --file {file:?}"))
 }
 
 fn permits(dta: &Dta, customer: &Customer, number: usize, days: u32) -> Answer {
@@ -22,7 +22,7 @@ fn permits(dta: &Dta, customer: &Customer, number: usize, days: u32) -> Answer {
 }
 
 fn policy(dta: &Dta) -> Value {
-    let shown = dta.operator(&["customer", "policy", "show", "acme", "--json"]);
+    let shown = dta.operator("customer policy show acme --json");
     serde_json::from_str(&shown.ok()).expect("JSON")
 }
 
@@ -67,7 +67,7 @@ fn a_rate_is_told_in_every_reply_and_what_goes_beyond_is_refused_with_a_time() {
 fn a_policy_is_shown_as_the_file_that_sets_it_and_is_logged_and_there_after_a_restart() {
     let mut dta = Dta::unlocked("policy");
     let customer = Customer::of(&[&dta], "acme");
-    let before = dta.operator(&["customer", "policy", "show", "acme"]).ok();
+    let before = dta.operator("customer policy show acme").ok();
     assert!(before.contains("permit_window_days = 7\n"), "{before}");
     assert!(before.contains("[rates.time-permit]\n"), "{before}");
     let wanted = before
@@ -144,7 +144,7 @@ fn a_policy_file_that_sets_nothing_is_refused_and_lifts_nothing() {
     ];
     for bytes in empty {
         std::fs::write(&file, bytes).unwrap();
-        let ran = dta.operator(&["customer", "policy", "set", "acme", "--file", &file]);
+        let ran = dta.operator(&format!("customer policy set acme --file {file:?}"));
         let said = ran.failed(2);
         says(&said, "policy.toml is empty");
         says(&said, "write only `permit_window_days = 7`");

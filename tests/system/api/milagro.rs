@@ -19,11 +19,8 @@ fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out
     dta.unlock(&[1]);
     let customer = Customer::of(&[&dta], "acme");
     let ask = |path: &str, body: &Value| customer.send(&dta, &customer.draft(&dta, path, body));
-    let rotate = |more: &[&str]| {
-        let rotate = ["customer", "rotate", "acme", "--suite", "MILAGRO"];
-        dta.operator(&[&rotate, more].concat())
-    };
-    let refused = rotate(&[]).failed(4);
+    let rotate = |more: &str| dta.operator(&format!("customer rotate acme --suite MILAGRO {more}"));
+    let refused = rotate("").failed(4);
     assert!(
         refused.contains("revocation cannot be enforced"),
         "{refused}"
@@ -37,7 +34,7 @@ fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out
         before.json()
     );
 
-    let given = rotate(&["--accept-milagro-risk"]);
+    let given = rotate("--accept-milagro-risk");
     let warned = given.stderr.clone();
     assert!(
         warned.contains("warning: suite MILAGRO cannot keep"),
@@ -51,7 +48,7 @@ fn milagro_is_given_with_a_warning_and_a_revocation_says_what_it_cannot_keep_out
         revoked.json()["not_enforced_against"],
         json!(["enrol", "ticket"])
     );
-    let said = customer.request(&["revocations"]).ok();
+    let said = customer.request("revocations").ok();
     let expected = "(not enforceable against keys with the role enrol, ticket)";
     assert_eq!(said.matches(expected).count(), 2, "{said}");
 

@@ -127,7 +127,7 @@ fn two_proxies_on_another_host_serve_and_find_the_authority_again() {
     let mut d_ta = founded("remote", &address, &pki, &pki);
     d_ta.hsm.start_with(dta()).unwrap();
     let authority = || start(hosts.command(0), "authority", &d_ta.path("authority.toml"));
-    let answers = || d_ta.operator(&["status", "--json"]).code == 3;
+    let answers = || d_ta.operator("status --json").code == 3;
     let mut running = authority();
     running.wait_until("answering", answers);
     let ports = [d_ta.port, free_port()];
@@ -242,9 +242,7 @@ fn both_sides_say_why_they_do_not_accept_each_other() {
                 .replace("authority.key", &format!("{file}.key")),
         );
         let mut running = start(Command::new(dta()), "authority", &config);
-        running.wait_until("answering", || {
-            d_ta.operator(&["status", "--json"]).code != 1
-        });
+        running.wait_until("answering", || d_ta.operator("status --json").code != 1);
         authority = Some(running);
     };
     let mut number = 0;
@@ -338,7 +336,7 @@ fn a_way_to_the_authority_that_is_named_in_part_or_twice_is_refused_and_the_key_
     let authority = std::fs::read_to_string(dta.path("authority.toml")).unwrap();
     let said = |role: &str, text: String| {
         write_private(&dta.path("bent.toml"), &text);
-        dta.dta(&[role, "--config", &dta.arg("bent.toml")])
+        dta.dta(&format!("{role} --config {:?}", dta.arg("bent.toml")))
             .failed(2)
     };
     let address = "authority_address = \"d-ta.internal:7443\"\n";
@@ -392,9 +390,7 @@ impl Link {
         let d_ta = founded(name, &address, &pki, &pki);
         let config = d_ta.path("authority.toml");
         let mut authority = start(Command::new(dta()), "authority", &config);
-        authority.wait_until("answering", || {
-            d_ta.operator(&["status", "--json"]).code != 1
-        });
+        authority.wait_until("answering", || d_ta.operator("status --json").code != 1);
         Self {
             d_ta,
             pki,

@@ -228,7 +228,7 @@ fn the_first_request_of_a_new_customer_is_answered() {
         let customer = Customer::of(&[], name);
         let public = customer.arg("customer.pub");
         let started = std::time::Instant::now();
-        dta.operator(&["customer", "add", name, "--key", &public])
+        dta.operator(&format!("customer add {name:?} --key {public:?}"))
             .ok();
         let waited = started.elapsed();
         let answer = customer.client_share(&dta, &new_identity());
@@ -240,7 +240,7 @@ fn the_first_request_of_a_new_customer_is_answered() {
 #[test]
 fn a_suspended_customer_is_refused_until_it_is_resumed() {
     let world = World::new("suspended");
-    world.dta.operator(&["customer", "suspend", "acme"]).ok();
+    world.dta.operator("customer suspend acme").ok();
     refused(&world.send(&world.draft()), 403, "suspended");
     let last = world.dta.audit_entries().pop().unwrap();
     assert_eq!(
@@ -258,11 +258,11 @@ fn a_suspended_customer_is_refused_until_it_is_resumed() {
     let object = failure_as_json(&world.customer, &["revoke", "--identity", "zz"]);
     assert_eq!(object["error"]["exit"], 2, "{object}");
 
-    world.dta.operator(&["customer", "resume", "acme"]).ok();
+    world.dta.operator("customer resume acme").ok();
     assert_eq!(world.send(&world.draft()).status, 200);
 
     let out = world.customer.arg("share.json");
-    let fetch = ["server-share", "--out", &out, "--json", "--json-errors"];
+    let fetch = format!("server-share --out {out:?} --json --json-errors");
     let object: Value = serde_json::from_str(&world.customer.request(&fetch).ok()).unwrap();
     assert_eq!(object, json!({ "written": out }));
 }
@@ -276,7 +276,7 @@ fn a_revoked_key_is_refused_and_another_key_of_the_customer_works() {
     let old = world.customer.key.verifying_key().keyid();
     world
         .dta
-        .operator(&["customer", "key", "revoke", "acme", &old])
+        .operator(&format!("customer key revoke acme {old:?}"))
         .ok();
     refused(&world.send(&world.draft()), 401, "unknown-key");
     second.wait_until_known(&world.dta);
@@ -292,14 +292,9 @@ fn a_key_whose_id_begins_with_a_hyphen_is_revoked_by_that_id() {
     let keyid = key.verifying_key().keyid();
     let public = world.customer.arg("hyphen.pub");
     std::fs::write(&public, key.verifying_key().to_pem()).unwrap();
-    let customer = |more: &[&str]| {
-        world
-            .dta
-            .operator(&[&["customer", "key"], more].concat())
-            .ok()
-    };
+    let customer = |more: &str| world.dta.operator(&format!("customer key {more}")).ok();
     world.customer.add_key(&world.dta, &public, &[]).ok();
-    let said = customer(&["revoke", "acme", &keyid]);
+    let said = customer(&format!("revoke acme {keyid:?}"));
     assert!(said.contains(&format!("{keyid} ed25519")), "{said}");
     let row = said.lines().find(|line| line.contains(&keyid)).unwrap();
     assert!(row.ends_with(", revoked"), "{said}");
@@ -406,7 +401,7 @@ fn a_key_without_the_role_is_refused() {
 #[test]
 fn a_sealed_authority_answers_503_at_once() {
     let world = World::new("sealed");
-    world.dta.operator(&["lock"]).ok();
+    world.dta.operator("lock").ok();
     let started = std::time::Instant::now();
     let answer = world.send(&world.draft());
     refused(&answer, 503, "sealed");

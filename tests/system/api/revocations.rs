@@ -13,7 +13,7 @@ fn world(name: &str) -> (Dta, Customer) {
     let dta = Dta::unlocked(name);
     let customer = Customer::of(&[], "acme");
     let out = customer.arg("second.key");
-    crate::common::process::run(&["request", "new-key", "--out", &out], &[]).ok();
+    crate::common::process::run(&format!("request new-key --out {out:?}"), &[]).ok();
     register(&dta, &customer);
     customer.pin_again(&[&dta], "");
     customer.wait_until_known(&dta);
@@ -23,28 +23,17 @@ fn world(name: &str) -> (Dta, Customer) {
 fn register(dta: &Dta, customer: &Customer) {
     let public = customer.arg("customer.pub");
     let lift = customer.arg("second.pub");
-    let add = [
-        "customer",
-        "add",
-        "acme",
-        "--key",
-        &public,
-        "--lift-key",
-        &lift,
-    ];
+    let add = format!("customer add acme --key {public:?} --lift-key {lift:?}");
     dta.operator(&add).ok();
 }
 
 /// `dta request ...` with the second key.
-fn second(customer: &Customer, arguments: &[&str]) -> crate::common::process::Ran {
+fn second(customer: &Customer, arguments: &str) -> crate::common::process::Ran {
     let config = std::fs::read_to_string(customer.path("customer.toml")).unwrap();
     let config = config.replace("customer.key", "second.key");
     write_private(&customer.path("second.toml"), &config);
     let file = customer.arg("second.toml");
-    crate::common::process::run(
-        &[&["request"], arguments, &["--config", &file]].concat(),
-        &[],
-    )
+    crate::common::process::run(&format!("request {arguments} --config {file:?}"), &[])
 }
 
 fn permit(dta: &Dta, customer: &Customer, identities: &[&str], from: i64, days: u32) -> Answer {
@@ -132,12 +121,17 @@ fn a_refusal_names_the_requested_day_even_after_a_restore_until_an_earlier_reque
 
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    restore(&dta, "one.backup", &["--audit", &audit, "--accept-older"]).ok();
+    restore(
+        &dta,
+        "one.backup",
+        &format!("--audit {audit:?} --accept-older"),
+    )
+    .ok();
     dta.start_authority();
     dta.unlock(&[1, 2]);
     write_private(&dta.path("wider.toml"), "permit_window_days = 9");
     let wider = dta.arg("wider.toml");
-    dta.operator(&["customer", "policy", "set", "acme", "--file", &wider])
+    dta.operator(&format!("customer policy set acme --file {wider:?}"))
         .ok();
 
     assert_eq!(requested(&dta), day(3));
@@ -152,7 +146,9 @@ fn a_refusal_names_the_requested_day_even_after_a_restore_until_an_earlier_reque
 fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_role_alone() {
     let (mut dta, customer) = world("revoke-kill");
     let lost = new_identity();
-    let said = customer.request(&["revoke", "--identity", &lost]).ok();
+    let said = customer
+        .request(&format!("revoke --identity {lost:?}"))
+        .ok();
     assert!(
         said.contains(&format!("revoked from {} on", day(0))),
         "{said}"
@@ -163,29 +159,31 @@ fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_rol
     assert_eq!(permit(&dta, &customer, &[&lost], 0, 1).problem(), "revoked");
 
     // The revocation covers all versions of the master key.
-    dta.operator(&["customer", "rotate", "acme"]).ok();
+    dta.operator("customer rotate acme").ok();
     for key in ["k1", "k2"] {
         let body = json!({ "identities": [lost], "from": day(0), "days": 1, "key": key });
         let draft = customer.draft(&dta, "/v1/time-permits", &body);
         assert_eq!(customer.send(&dta, &draft).problem(), "revoked", "{key}");
     }
 
-    let listed = customer.request(&["revocations", "--json"]).ok();
+    let listed = customer.request("revocations --json").ok();
     let listed: Value = serde_json::from_str(&listed).unwrap();
     assert_eq!(listed["dtas"][0]["revocations"][0]["identity"], lost);
-    let shown = dta.operator(&["customer", "revocations", "acme"]).ok();
+    let shown = dta.operator("customer revocations acme").ok();
     assert!(shown.contains(&lost), "{shown}");
 
-    let said = customer.request(&["lift", "--identity", &lost]).failed(4);
+    let said = customer
+        .request(&format!("lift --identity {lost:?}"))
+        .failed(4);
     assert!(said.contains("does not have the role lift"), "{said}");
-    let said = second(&customer, &["revoke", "--identity", &lost]).failed(4);
+    let said = second(&customer, &format!("revoke --identity {lost:?}")).failed(4);
     assert!(said.contains("does not have the role revoke"), "{said}");
-    let said = second(&customer, &["lift", "--identity", &lost]).ok();
+    let said = second(&customer, &format!("lift --identity {lost:?}")).ok();
     assert!(said.contains("lifted"), "{said}");
     let body = json!({ "identities": [lost], "from": day(0), "days": 1, "key": "k1" });
     let draft = customer.draft(&dta, "/v1/time-permits", &body);
     assert_eq!(customer.send(&dta, &draft).status, 200);
-    let said = second(&customer, &["lift", "--identity", &lost]).failed(4);
+    let said = second(&customer, &format!("lift --identity {lost:?}")).failed(4);
     assert!(said.contains("this identity is not revoked"), "{said}");
 
     let entries = dta.audit_entries();
@@ -199,7 +197,7 @@ fn a_revocation_survives_a_kill_a_rotation_and_a_reload_and_is_lifted_by_its_rol
     assert_eq!(revoked["identities"], lifted["identities"]);
     assert!(!revoked.to_string().contains(&lost), "only tags are logged");
     dta.audit_verify().ok();
-    let shown = dta.operator(&["customer", "show", "acme", "--json"]).ok();
+    let shown = dta.operator("customer show acme --json").ok();
     let shown: Value = serde_json::from_str(&shown).unwrap();
     assert_eq!(shown["issued"][0]["time_permits"], 1);
     assert_eq!(shown["issued"][0]["day"], day(0));
@@ -215,7 +213,7 @@ fn permits_that_were_issued_before_a_restart_still_count() {
     dta.unlock(&[1, 2]);
     let answer = revoke(&dta, &customer, &json!({ "identity": lost }));
     assert_eq!(answer.json()["effective_from"], day(2));
-    let shown = dta.operator(&["customer", "show", "acme"]).ok();
+    let shown = dta.operator("customer show acme").ok();
     assert!(shown.contains("1 revoked identities"), "{shown}");
     assert!(shown.contains("time permits"), "{shown}");
 }
@@ -229,7 +227,7 @@ fn identities_that_were_revoked_after_the_backup_stay_revoked_when_it_is_restore
         assert_eq!(answer.status, 200, "{:?}", answer.json());
         answer.json()
     };
-    let lift = |identity: &str| second(&customer, &["lift", "--identity", identity]);
+    let lift = |identity: &str| second(&customer, &format!("lift --identity {identity:?}"));
     revoked(&dta, &early);
     backup(&dta, "one.backup").ok();
     let before = revoked(&dta, &late);
@@ -237,7 +235,12 @@ fn identities_that_were_revoked_after_the_backup_stay_revoked_when_it_is_restore
     lift(&lifted).ok();
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    let said = restore(&dta, "one.backup", &["--audit", &audit, "--accept-older"]).ok();
+    let said = restore(
+        &dta,
+        "one.backup",
+        &format!("--audit {audit:?} --accept-older"),
+    )
+    .ok();
     assert!(said.contains("identity-revoked acme"), "{said}");
     let promise = "\nRevoked identities: the revocations among the lost changes above still apply.";
     assert!(said.contains(promise), "{said}");
@@ -300,19 +303,24 @@ fn a_revocation_without_a_name_is_lifted_by_whoever_knows_the_identity() {
     assert_eq!(revoke(&dta, &customer, &body).status, 200);
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    restore(&dta, "one.backup", &["--audit", &audit, "--accept-older"]).ok();
+    restore(
+        &dta,
+        "one.backup",
+        &format!("--audit {audit:?} --accept-older"),
+    )
+    .ok();
     dta.start_authority();
     dta.unlock(&[1, 2]);
     assert_eq!(
         permit(&dta, &customer, &[&identity], 0, 1).problem(),
         "revoked"
     );
-    let said = customer.request(&["revocations"]).ok();
+    let said = customer.request("revocations").ok();
     assert!(
         said.contains("0 revoked\n  1 more without a name"),
         "{said}"
     );
-    let lift = || second(&customer, &["lift", "--identity", &identity]);
+    let lift = || second(&customer, &format!("lift --identity {identity:?}"));
     lift().ok();
     assert_eq!(permit(&dta, &customer, &[&identity], 0, 1).status, 200);
     assert!(lift().failed(4).contains("not revoked"));
@@ -330,7 +338,7 @@ fn what_only_one_of_two_d_tas_had_revoked_is_lifted_without_a_complaint() {
         revoke(&one, &customer, &json!({ "identity": lost })).status,
         200
     );
-    let lift = || second(&customer, &["lift", "--identity", &lost]);
+    let lift = || second(&customer, &format!("lift --identity {lost:?}"));
     let said = lift().ok();
     assert!(said.contains("lifts  lifted"), "{said}");
     assert!(said.contains("knows-nothing  was not revoked"), "{said}");

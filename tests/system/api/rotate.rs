@@ -114,17 +114,19 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     let customer = Customer::of(&[&left, &right], "acme");
     write_private(&customer.path("pin"), "4711");
     let before = customer.arg("before.share");
-    customer.request(&["server-share", "--out", &before]).ok();
+    customer
+        .request(&format!("server-share --out {before:?}"))
+        .ok();
     let alice = Device::enroll(&customer, "alice", &[]);
 
-    let printed = left.operator(&["customer", "rotate", "acme"]).ok();
+    let printed = left.operator("customer rotate acme").ok();
     for wanted in ["[dta.keys.k1]", "[dta.keys.k2]"] {
         assert!(printed.contains(wanted), "{printed}");
     }
     let screens = format!("$ dta customer rotate acme\n{printed}\n");
     // A customer that knows only the old key carries on as before.
     customer
-        .request(&["client-share", "--identity", &new_identity()])
+        .request(&format!("client-share --identity {:?}", new_identity()))
         .ok();
     // A request that names neither of the two keys is told to choose.
     let answer = customer.client_share(&left, &new_identity());
@@ -133,7 +135,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     assert_eq!(detail, "set `key` to one of the master keys k1, k2");
 
     customer.pin_again(&[&left, &right], TOGETHER);
-    let said = customer.request(&["server-share"]).failed(4);
+    let said = customer.request("server-share").failed(4);
     assert!(said.contains("k1, k2"), "{said}");
     let after = customer.arg("after.share");
     let new = ["--together", "after"];
@@ -159,8 +161,8 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
         };
         assert!(said.contains(missing), "{said}");
     }
-    let retire = ["customer", "retire", "acme", "k1", "--yes", "k1"];
-    let said = left.operator(&retire).ok();
+    let retire = "customer retire acme k1 --yes k1";
+    let said = left.operator(retire).ok();
     for wanted in ["master key k1 RO, retired", "master key k2 RO, live"] {
         assert!(said.contains(wanted), "{said}");
     }
@@ -172,9 +174,7 @@ fn old_and_new_keys_are_served_side_by_side_until_the_old_one_is_retired() {
     let gone = "there is no master key k1; available keys: k2";
     assert!(said.contains(gone), "{said}");
     bob.login(&new_server, &new).ok();
-    let said = left
-        .operator(&["customer", "retire", "acme", "k2", "--yes", "k2"])
-        .failed(6);
+    let said = left.operator("customer retire acme k2 --yes k2").failed(6);
     assert!(said.contains("dta customer rotate"), "{said}");
 
     // A retired key does not come back after a restart.
@@ -201,15 +201,15 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
     let customer = Customer::of(&[&dta], "acme");
     let identity = new_identity();
     let socket = dta.arg("operator.sock");
-    let rotate = ["customer", "rotate", "acme"];
+    let rotate = "customer rotate acme";
     let ask = |dta: &Dta, key: &str| {
         dta.on_terminal(
             "vt100",
-            &["customer", "retire", "acme", key, "--socket", &socket],
+            &format!("customer retire acme {key:?} --socket {socket:?}"),
         )
     };
     let warnings = |dta: &Dta, key: &str| {
-        let ran = dta.operator(&["customer", "retire", "acme", key, "--yes", key]);
+        let ran = dta.operator(&format!("customer retire acme {key:?} --yes {key:?}"));
         assert_eq!(ran.code, 0, "{}", ran.stderr);
         ran.stderr
     };
@@ -220,7 +220,7 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
         ("k2", &["client-share", "--identity", &identity][..]),
         ("k3", &["time-permit", "--identity", &identity][..]),
     ] {
-        dta.operator(&rotate).ok();
+        dta.operator(rotate).ok();
         customer.pin_again(&[&dta], "");
         customer.request(&[request, &["--key", key]].concat()).ok();
 
@@ -239,10 +239,10 @@ fn whoever_retires_a_key_sees_its_last_use_even_after_a_restart() {
         assert!(said.contains(&warning), "{said}");
     }
 
-    dta.operator(&rotate).ok();
+    dta.operator(rotate).ok();
     assert_eq!(warnings(&dta, "k4"), "");
 
-    dta.operator(&rotate).ok();
+    dta.operator(rotate).ok();
     let mut terminal = ask(&dta, "k5");
     terminal.answer("Type the customer's name", "acme");
     terminal.expect("master key k5 RO, retired");
@@ -256,15 +256,18 @@ fn a_rotation_waits_for_the_hsm_and_is_whole_after_the_next_unlock() {
     let customer = Customer::of(&[&dta], "acme");
     let identity = new_identity();
     let share = |key: &str| {
-        let line = ["client-share", "--identity", &identity, "--key", key];
-        customer.request(&[&line[..], &["--raw"]].concat()).ok()
+        customer
+            .request(&format!(
+                "client-share --identity {identity:?} --key {key:?} --raw"
+            ))
+            .ok()
     };
     let before = share("k1");
     dta.hsm.kill();
-    let said = dta.operator(&["customer", "rotate", "acme"]).failed(5);
+    let said = dta.operator("customer rotate acme").failed(5);
     assert!(said.contains("nothing was changed"), "{said}");
     dta.hsm.start_with(dta_binary()).unwrap();
-    dta.operator(&["customer", "rotate", "acme"]).ok();
+    dta.operator("customer rotate acme").ok();
     dta.authority.as_mut().unwrap().terminate();
     dta.start_authority();
     dta.unlock(&[1, 2]);

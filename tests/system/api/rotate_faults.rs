@@ -59,10 +59,7 @@ impl Cramped {
     }
 
     fn report(&self) -> Value {
-        let shown = self
-            .solo
-            .dta
-            .operator(&["customer", "show", "acme", "--json"]);
+        let shown = self.solo.dta.operator("customer show acme --json");
         serde_json::from_str(&shown.ok()).unwrap()
     }
 
@@ -94,14 +91,7 @@ impl Cramped {
         let mut shares = BTreeMap::new();
         for key in self.served() {
             let identity = &self.solo.identity;
-            let line = [
-                "client-share",
-                "--identity",
-                identity,
-                "--key",
-                &key,
-                "--raw",
-            ];
+            let line = format!("client-share --identity {identity:?} --key {key:?} --raw");
             let share = customer.request(&line).ok().trim().to_owned();
             assert!(shares.insert(share, key).is_none(), "{what}: {shares:?}");
         }
@@ -112,7 +102,7 @@ impl Cramped {
     /// Goes back to serving only k1.
     fn take_back(&self) {
         for key in self.served().iter().filter(|key| *key != "k1") {
-            let retire = ["customer", "retire", "acme", key, "--yes", key];
+            let retire = format!("customer retire acme {key:?} --yes {key:?}");
             self.solo.dta.operator(&retire).ok();
         }
         assert_eq!(self.served(), ["k1"]);

@@ -31,16 +31,8 @@ impl Room {
         let config = std::fs::read_to_string(customer.path("customer.toml")).unwrap();
         let pins = config.replace("key_file = \"customer.key\"\n", "");
         std::fs::write(customer.path("device.toml"), pins).unwrap();
-        let made = run(
-            &[
-                "request",
-                "new-device-key",
-                "--json",
-                "--out",
-                &customer.arg("device.hpke"),
-            ],
-            &[],
-        );
+        let out = customer.arg("device.hpke");
+        let made = run(&format!("request new-device-key --json --out {out:?}"), &[]);
         let made: serde_json::Value = serde_json::from_str(&made.ok()).unwrap();
         let recipient = made["recipient"].as_str().unwrap().to_owned();
         Self {
@@ -52,34 +44,32 @@ impl Room {
 
     /// Writes tickets for all D-TAs to a new file, and returns the first.
     pub(crate) fn tickets(&self, identity: &str, operation: &str, file: &str) -> String {
-        self.tickets_for(identity, &["--for", operation], file)
+        self.tickets_for(identity, &format!("--for {operation:?}"), file)
     }
 
-    fn tickets_for(&self, identity: &str, operation: &[&str], file: &str) -> String {
+    fn tickets_for(&self, identity: &str, operation: &str, file: &str) -> String {
         let out = self.customer.arg(file);
-        let who = ["--identity", identity, "--recipient", &self.recipient];
-        let what = ["ticket", "--out", &out];
         self.customer
-            .request(&[&what[..], operation, &who].concat())
+            .request(&format!(
+                "ticket --out {out:?} {operation} --identity {identity:?} --recipient {:?}",
+                self.recipient
+            ))
             .ok();
         let text = std::fs::read_to_string(&out).unwrap();
         text.lines().next().unwrap().to_owned()
     }
 
     /// As the device: without the customer's signing key.
-    pub(crate) fn redeem(&self, what: &[&str], file: &str) -> crate::common::process::Ran {
+    pub(crate) fn redeem(&self, what: &str, file: &str) -> crate::common::process::Ran {
         let tickets = self.customer.arg(file);
         let key = self.customer.arg("device.hpke");
         let config = self.customer.arg("device.toml");
-        let by = [
-            "--ticket",
-            &tickets,
-            "--device-key",
-            &key,
-            "--config",
-            &config,
-        ];
-        run(&[&["request"], what, &by].concat(), &[])
+        run(
+            &format!(
+                "request {what} --ticket {tickets:?} --device-key {key:?} --config {config:?}"
+            ),
+            &[],
+        )
     }
 
     /// Sends a ticket by hand.
@@ -105,21 +95,14 @@ fn a_device_without_any_signing_key_gets_the_share_that_its_customer_would_get()
     let room = Room::new(&["north", "south"]);
     let identity = new_identity();
     room.tickets(&identity, "client-share", "share.tickets");
-    let what = ["client-share", "--identity", &identity, "--raw"];
+    let what = format!("client-share --identity {identity:?} --raw");
     let redeemed = room.redeem(&what, "share.tickets").ok();
     let signed = room.customer.request(&what).ok();
     assert_eq!(redeemed, signed);
 
-    let two_days = ["--for", "time-permit", "--days", "2"];
-    room.tickets_for(&identity, &two_days, "permit.tickets");
-    let what = [
-        "time-permit",
-        "--identity",
-        &identity,
-        "--days",
-        "2",
-        "--raw",
-    ];
+    let two_days = "--for time-permit --days 2";
+    room.tickets_for(&identity, two_days, "permit.tickets");
+    let what = format!("time-permit --identity {identity:?} --days 2 --raw");
     let redeemed = room.redeem(&what, "permit.tickets").ok();
     assert_eq!(redeemed.lines().count(), 2);
     assert_eq!(redeemed, room.customer.request(&what).ok());
@@ -129,10 +112,10 @@ fn a_device_without_any_signing_key_gets_the_share_that_its_customer_would_get()
     assert!(said.contains("the ticket is for permits until"), "{said}");
 
     // The same file again is the same request, but for its key: the pins name one, as before.
-    let what = ["client-share", "--identity", &identity, "--raw"];
+    let what = format!("client-share --identity {identity:?} --raw");
     assert_eq!(room.redeem(&what, "share.tickets").ok(), signed);
     let said = room.redeem(
-        &["client-share", "--identity", &new_identity()],
+        &format!("client-share --identity {:?}", new_identity()),
         "share.tickets",
     );
     let said = said.failed(4);
@@ -199,16 +182,16 @@ fn a_suspended_customer_and_a_revoked_key_end_their_tickets() {
     let room = Room::new(&["ended"]);
     let identity = new_identity();
     let ticket = room.tickets(&identity, "client-share", "tickets");
-    room.dtas[0].operator(&["customer", "suspend", "acme"]).ok();
+    room.dtas[0].operator("customer suspend acme").ok();
     refused(
         &room.send(&ticket, &room.draft(&identity), &[]),
         403,
         "suspended",
     );
-    room.dtas[0].operator(&["customer", "resume", "acme"]).ok();
+    room.dtas[0].operator("customer resume acme").ok();
     let ticket = room.tickets(&identity, "client-share", "more");
     let keyid = room.customer.key.verifying_key().keyid();
-    let revoke = ["customer", "key", "revoke", "acme", &keyid];
+    let revoke = format!("customer key revoke acme {keyid:?}");
     room.dtas[0].operator(&revoke).ok();
     refused(
         &room.send(&ticket, &room.draft(&identity), &[]),
@@ -223,7 +206,7 @@ fn pages_of_registered_origins_may_redeem_tickets_and_no_others() {
     let policy = room.customer.path("policy.toml");
     std::fs::write(&policy, "origins = [\"https://app.example\"]\n").unwrap();
     let file = policy.display().to_string();
-    let set = ["customer", "policy", "set", "acme", "--file", &file];
+    let set = format!("customer policy set acme --file {file:?}");
     room.dtas[0].operator(&set).ok();
     let good = "https://app.example";
     let evil = "https://evil.example";

@@ -22,26 +22,20 @@ mod smoke {
         let two = Dta::unlocked("two");
         let customer = Customer::of(&[&one, &two], "acme");
 
+        let out = customer.arg("server.share");
         customer
-            .request(&["server-share", "--out", &customer.arg("server.share")])
+            .request(&format!("server-share --out {out:?}"))
             .ok();
         write_private(&customer.path("pin"), "4711");
         write_private(&customer.path("wrong"), "1174");
         let config = customer.arg("customer.toml");
         let device = customer.arg("alice.device");
+        let pin_file = customer.arg("pin");
         run(
-            &[
-                "device",
-                "enroll",
-                "--config",
-                &config,
-                "--id",
-                "alice@example.com",
-                "--device",
-                &device,
-                "--pin-file",
-                &customer.arg("pin"),
-            ],
+            &format!(
+                "device enroll --config {config:?} --id alice@example.com --device {device:?} \
+                 --pin-file {pin_file:?}"
+            ),
             &[],
         )
         .ok();
@@ -75,26 +69,22 @@ mod smoke {
             .find(|word| word.starts_with("127.0.0.1:"));
         let address = address.unwrap_or_else(|| panic!("{line}")).to_owned();
 
-        let login = |pin: &str, permit: &[&str]| {
+        let login = |pin: &str, permit: &str| {
             let pin = customer.arg(pin);
-            let fixed = [
-                "device",
-                "login",
-                "--device",
-                &device,
-                "--server",
-                &address,
-                "--pin-file",
-                &pin,
-            ];
-            run(&[&fixed, permit].concat(), &[])
+            run(
+                &format!(
+                    "device login --device {device:?} --server {address:?} \
+                     --pin-file {pin:?} {permit}"
+                ),
+                &[],
+            )
         };
-        let permit = ["--config", config.as_str()];
+        let permit = format!("--config {config:?}");
         let said = login("pin", &permit).ok();
         assert!(said.contains("accepted"), "{said}");
         let said = login("wrong", &permit).failed(4);
         assert!(said.contains("wrong PIN"), "{said}");
-        let said = login("pin", &["--no-permit"]).failed(4);
+        let said = login("pin", "--no-permit").failed(4);
         assert!(said.contains("permit"), "{said}");
         server.kill().unwrap();
         server.wait().unwrap();
@@ -109,21 +99,16 @@ fn the_combined_share_is_the_sum_of_the_shares_of_each_d_ta() {
     let identity = new_identity();
     let raw = |name: &str| {
         let share = customer
-            .request(&[
-                "client-share",
-                "--identity",
-                &identity,
-                "--dta",
-                name,
-                "--raw",
-            ])
+            .request(&format!(
+                "client-share --identity {identity:?} --dta {name:?} --raw"
+            ))
             .ok();
         mpin::ClientShare::<mpin::Blst>::from_compressed(&hex::decode(share.trim()).unwrap())
             .unwrap()
     };
     let sum = mpin::ClientShare::combine(&[raw("first"), raw("second")]).unwrap();
     let combined = customer
-        .request(&["client-share", "--identity", &identity, "--raw"])
+        .request(&format!("client-share --identity {identity:?} --raw"))
         .ok();
     assert_eq!(combined.trim(), hex::encode(sum.to_compressed().as_slice()));
 }

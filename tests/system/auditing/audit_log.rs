@@ -20,7 +20,7 @@ mod smoke {
         let identity = new_identity();
         assert_eq!(customer.client_share(&dta, &identity).status, 200);
         assert_eq!(customer.client_share(&dta, &identity).status, 200);
-        dta.operator(&["lock"]).ok();
+        dta.operator("lock").ok();
         dta.authority.as_mut().unwrap().terminate();
 
         let entries = dta.audit_entries();
@@ -129,14 +129,12 @@ fn a_proof_is_made_from_the_log_and_checked_without_it() {
     std::fs::copy(dta.path("state/audit/checkpoint"), &old).unwrap();
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
     dta.authority.as_mut().unwrap().terminate();
-    let prove = |what: &[&str], out: &str| {
-        let common = [
-            "audit", "prove", "--log", &log, "--vkey", &vkey, "--out", out,
-        ];
-        dta.dta(&[&common, what].concat())
+    let prove = |what: &str, out: &str| {
+        dta.dta(&format!(
+            "audit prove --log {log:?} --vkey {vkey:?} --out {out:?} {what}"
+        ))
     };
-    let check =
-        |what: &[&str]| dta.dta(&[&["audit", "check-proof", "--vkey", &vkey], what].concat());
+    let check = |what: &str| dta.dta(&format!("audit check-proof --vkey {vkey:?} {what}"));
 
     let entries = dta.audit_entries();
     let share = entries
@@ -145,30 +143,30 @@ fn a_proof_is_made_from_the_log_and_checked_without_it() {
         .unwrap();
     let index = share["index"].to_string();
     let proof = dta.arg("share.tlog-proof");
-    prove(&["--entry", &index], &proof).ok();
-    let said = check(&["--proof", &proof]).ok();
+    prove(&format!("--entry {index:?}"), &proof).ok();
+    let said = check(&format!("--proof {proof:?}")).ok();
     assert!(
         said.starts_with(&format!("proved: entry {index} of {}", entries.len())),
         "{said}"
     );
     assert!(said.contains("\"customer\":\"acme\""), "{said}");
-    let said = prove(&["--entry", &index], &proof).failed(6);
+    let said = prove(&format!("--entry {index:?}"), &proof).failed(6);
     assert!(said.contains("nothing is ever overwritten"), "{said}");
-    let said = prove(&["--entry", "99999"], &dta.arg("none")).failed(4);
+    let said = prove("--entry 99999", &dta.arg("none")).failed(4);
     assert!(said.contains("which do not include entry 99999"), "{said}");
 
     let since = old.display().to_string();
     let grown = dta.arg("grown");
-    prove(&["--since", &since], &grown).ok();
-    let said = check(&["--proof", &grown, "--since", &since]).ok();
+    prove(&format!("--since {since:?}"), &grown).ok();
+    let said = check(&format!("--proof {grown:?} --since {since:?}")).ok();
     assert!(said.starts_with("proved: the log of "), "{said}");
-    let said = check(&["--proof", &proof, "--checkpoint", &since]).failed(4);
+    let said = check(&format!("--proof {proof:?} --checkpoint {since:?}")).failed(4);
     assert!(said.contains("the proof is for a log of"), "{said}");
     let changed = std::fs::read_to_string(&proof)
         .unwrap()
         .replace("index ", "index 1");
     std::fs::write(&proof, changed).unwrap();
-    let said = check(&["--proof", &proof]).failed(4);
+    let said = check(&format!("--proof {proof:?}")).failed(4);
     assert!(
         said.contains("it does not prove that the entry is number 1"),
         "{said}"
@@ -212,9 +210,9 @@ fn a_log_that_a_failed_write_blocked_is_not_opened_until_a_person_clears_it() {
     let vkey = dta.arg("out/authority.vkey");
     let anchor = dta.arg("anchor");
     let unblock = || {
-        dta.dta(&[
-            "audit", "unblock", "--log", &log, "--vkey", &vkey, "--anchor", &anchor,
-        ])
+        dta.dta(&format!(
+            "audit unblock --log {log:?} --vkey {vkey:?} --anchor {anchor:?}"
+        ))
     };
     let said = unblock().ok();
     assert!(

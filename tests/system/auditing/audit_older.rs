@@ -14,7 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::auditing::audit_report::Node;
-use crate::common::process::{Ran, dta, run};
+use crate::common::process::{Ran, dta, run_program};
 use crate::common::write_private;
 
 const IDENTITY: &str = "5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e";
@@ -86,7 +86,7 @@ impl PutBack {
     }
 
     fn audit(&self, what: &[&str]) -> Ran {
-        run(&self.arguments(what), &[])
+        run_program(dta(), &self.arguments(what), &[])
     }
 }
 
@@ -252,7 +252,7 @@ fn a_path_that_is_no_text_is_said_in_json_as_far_as_it_is_one() {
                 log.0.path().join(OsStr::from_bytes(name)).into(),
             ]);
         }
-        let said = run(&arguments, &[]).ok();
+        let said = run_program(dta(), &arguments, &[]).ok();
         serde_json::from_str::<Value>(&said).unwrap()
     };
     let said = run_with(&["verify", "--json"], None);

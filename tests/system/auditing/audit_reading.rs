@@ -17,66 +17,65 @@ fn with_a_past(name: &str) -> (Dta, Customer, String) {
     let customer = Customer::of(&[&dta], "acme");
     let identity = new_identity();
     assert_eq!(customer.client_share(&dta, &identity).status, 200);
-    dta.operator(&["customer", "suspend", "acme"]).ok();
+    dta.operator("customer suspend acme").ok();
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 403);
     dta.authority.as_mut().unwrap().terminate();
     (dta, customer, identity)
 }
 
-fn show(dta: &Dta, what: &[&str]) -> Vec<Value> {
+fn show(dta: &Dta, what: &str) -> Vec<Value> {
     let log = dta.arg("state/audit");
-    let all = [&["audit", "show", "--log", &log, "--json"], what].concat();
+    let all = format!("audit show --log {log:?} --json {what}");
     let shown = dta.dta(&all).ok();
     let parse = |line| serde_json::from_str(line).unwrap();
     shown.lines().map(parse).collect()
 }
 
-fn export(dta: &Dta, out: &str, what: &[&str]) -> Ran {
+fn export(dta: &Dta, out: &str, what: &str) -> Ran {
     let log = dta.arg("state/audit");
     let vkey = dta.arg("out/authority.vkey");
     let out = dta.arg(out);
-    let common = [
-        "audit", "export", "--log", &log, "--vkey", &vkey, "--out", &out,
-    ];
-    dta.dta(&[&common, what].concat())
+    dta.dta(&format!(
+        "audit export --log {log:?} --vkey {vkey:?} --out {out:?} {what}"
+    ))
 }
 
 #[test]
 fn entries_are_shown_by_time_customer_event_outcome_and_holder() {
     let (dta, _, _) = with_a_past("shown");
-    let all = show(&dta, &[]);
+    let all = show(&dta, "");
     let names = |entries: &[Value]| {
         let name = |entry: &Value| entry["event"].as_str().unwrap().to_owned();
         entries.iter().map(name).collect::<Vec<_>>()
     };
-    let refused = show(&dta, &["--outcome", "refused", "--customer", "acme"]);
+    let refused = show(&dta, "--outcome refused --customer acme");
     assert_eq!(names(&refused), ["refused"]);
     assert_eq!(refused[0]["problem"], "suspended");
     let holder = dta.holder(1);
-    let mut by_holder = names(&show(&dta, &["--holder", &holder]));
+    let mut by_holder = names(&show(&dta, &format!("--holder {holder:?}")));
     by_holder.dedup();
     assert_eq!(by_holder, ["ceremony-init", "unlock-share", "unlocked"]);
-    let two = show(&dta, &["--event", "start", "--event", "stop"]);
+    let two = show(&dta, "--event start --event stop");
     assert_eq!(names(&two), ["start", "stop"]);
 
     let time = refused[0]["time"].as_str().unwrap();
-    let before = show(&dta, &["--until", time]);
-    let after = show(&dta, &["--since", time]);
+    let before = show(&dta, &format!("--until {time:?}"));
+    let after = show(&dta, &format!("--since {time:?}"));
     assert_eq!(before.len() + after.len(), all.len());
     assert_eq!(after[0]["index"], refused[0]["index"]);
-    assert!(show(&dta, &["--until", "2020-01-01"]).is_empty());
+    assert!(show(&dta, "--until 2020-01-01").is_empty());
     assert_eq!(
-        show(&dta, &["--until", &time[..10], "--event", "start"]).len(),
+        show(&dta, &format!("--until {:?} --event start", &time[..10])).len(),
         1
     );
 
     let log = dta.arg("state/audit");
     let said = dta
-        .dta(&["audit", "show", "--log", &log, "--event", "nap"])
+        .dta(&format!("audit show --log {log:?} --event nap"))
         .failed(2);
     assert!(said.contains("invalid value 'nap' for '--event"), "{said}");
     let said = dta
-        .dta(&["audit", "show", "--log", &log, "--outcome", "odd"])
+        .dta(&format!("audit show --log {log:?} --outcome odd"))
         .failed(2);
     assert!(said.contains("expected good, refused or failed"), "{said}");
 }
@@ -107,15 +106,15 @@ fn with_the_verifier_key_nothing_is_shown_before_all_of_it_is_verified() {
     let (dta, _, _) = with_a_past("verified");
     let log = dta.arg("state/audit");
     let vkey = dta.arg("out/authority.vkey");
-    let shown = |more: &[&str]| dta.dta(&[&["audit", "show", "--log", &log], more].concat());
-    let plain = shown(&[]);
+    let shown = |more: &str| dta.dta(&format!("audit show --log {log:?} {more}"));
+    let plain = shown("");
     assert!(
         plain.stderr.starts_with("NOT VERIFIED: "),
         "{}",
         plain.stderr
     );
     assert!(plain.stderr.contains("--vkey"), "{}", plain.stderr);
-    let verified = shown(&["--vkey", &vkey]);
+    let verified = shown(&format!("--vkey {vkey:?}"));
     assert!(
         verified.stderr.starts_with("verified: "),
         "{}",
@@ -129,8 +128,8 @@ fn with_the_verifier_key_nothing_is_shown_before_all_of_it_is_verified() {
     let last = bytes.len() - 20;
     bytes[last] ^= 1;
     std::fs::write(&journal, bytes).unwrap();
-    assert!(shown(&[]).stdout.contains("ceremony-init"));
-    let ran = shown(&["--vkey", &vkey]);
+    assert!(shown("").stdout.contains("ceremony-init"));
+    let ran = shown(&format!("--vkey {vkey:?}"));
     assert_eq!(ran.stdout, "");
     ran.failed(4);
 }
@@ -139,12 +138,12 @@ fn with_the_verifier_key_nothing_is_shown_before_all_of_it_is_verified() {
 fn what_was_signed_is_exported_whole_and_nothing_else_is() {
     use std::os::unix::fs::PermissionsExt;
     let (dta, _, _) = with_a_past("exported");
-    let said = export(&dta, "all.ndjson", &[]).ok();
+    let said = export(&dta, "all.ndjson", "").ok();
     let exported = std::fs::read_to_string(dta.path("all.ndjson")).unwrap();
     let log = dta.arg("state/audit");
     assert_eq!(
         exported,
-        dta.dta(&["audit", "show", "--log", &log, "--json"]).ok()
+        dta.dta(&format!("audit show --log {log:?} --json")).ok()
     );
     let count = exported.lines().count();
     assert!(
@@ -160,11 +159,11 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
-    let said = export(&dta, "all.ndjson", &[]).failed(6);
+    let said = export(&dta, "all.ndjson", "").failed(6);
     assert!(said.contains("already exists"), "{said}");
 
-    let csv = ["--format", "csv", "--customer", "acme", "--json"];
-    let said: Value = serde_json::from_str(&export(&dta, "acme.csv", &csv).ok()).unwrap();
+    let csv = "--format csv --customer acme --json";
+    let said: Value = serde_json::from_str(&export(&dta, "acme.csv", csv).ok()).unwrap();
     assert_eq!(
         (&said["verified"], &said["size"]),
         (&true.into(), &count.into())
@@ -191,7 +190,7 @@ fn what_was_signed_is_exported_whole_and_nothing_else_is() {
         .unwrap();
     bytes[at] = b'b';
     std::fs::write(&journal, bytes).unwrap();
-    let said = export(&dta, "bad.ndjson", &[]).failed(4);
+    let said = export(&dta, "bad.ndjson", "").failed(4);
     assert!(said.contains("/journal: its checksum"), "{said}");
     assert!(!dta.path("bad.ndjson").exists());
     let left = std::fs::read_dir(dta.path(".")).unwrap();
@@ -226,24 +225,24 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
         assert_eq!(customer.client_share(&dta, &identity).status, 200);
     }
     let lost = new_identity();
-    let revoked = customer.request(&["revoke", "--identity", &lost]);
+    let revoked = customer.request(&format!("revoke --identity {lost:?}"));
     revoked.ok();
     let both = serde_json::json!({ "identities": [identity, lost], "from": day(0), "days": 1 });
     let draft = customer.draft(&dta, "/v1/time-permits", &both);
     assert_eq!(customer.send(&dta, &draft).status, 200);
     let key = dta.arg("east.logkey");
-    let ask = |yes: &str| dta.operator(&["audit", "export-key", "--out", &key, "--yes", yes]);
+    let ask = |yes: &str| dta.operator(&format!("audit export-key --out {key:?} --yes {yes:?}"));
     let said = ask("another").failed(2);
     assert!(said.contains("nothing was exported"), "{said}");
-    assert!(show(&dta, &["--event", "log-key-exported"]).is_empty());
+    assert!(show(&dta, "--event log-key-exported").is_empty());
     let said = dta
-        .operator(&["--non-interactive", "audit", "export-key", "--out", &key])
+        .operator(&format!("--non-interactive audit export-key --out {key:?}"))
         .failed(2);
     assert!(said.contains("pass --yes NAME"), "{said}");
     ask("searched").ok();
     let mode = std::fs::metadata(&key).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    assert_eq!(show(&dta, &["--event", "log-key-exported"]).len(), 1);
+    assert_eq!(show(&dta, "--event log-key-exported").len(), 1);
     let secret: Value = serde_json::from_str(&std::fs::read_to_string(&key).unwrap()).unwrap();
     let secret = secret["key"].as_str().unwrap().to_owned();
     let said = ask("searched").failed(6);
@@ -252,24 +251,23 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
     let reply = asked_on_the_socket(&dta);
     assert!(reply.contains("\"ciphertext\""), "{reply}");
     assert!(!reply.contains(&secret), "{reply}");
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     let other = dta.arg("other.logkey");
-    dta.operator(&["audit", "export-key", "--out", &other, "--yes", "searched"])
+    dta.operator(&format!("audit export-key --out {other:?} --yes searched"))
         .failed(3);
     dta.authority.as_mut().unwrap().terminate();
     assert!(!dta.authority_log().contains(&secret));
 
     let log = dta.arg("state/audit");
     let vkey = dta.arg("out/authority.vkey");
-    let find = |key: &str, more: &[&str]| {
-        let common = [
-            "audit", "find", "--log", &log, "--vkey", &vkey, "--key", key,
-        ];
-        dta.dta(&[&common, more].concat())
+    let find = |key: &str, more: &str| {
+        dta.dta(&format!(
+            "audit find --log {log:?} --vkey {vkey:?} --key {key:?} {more}"
+        ))
     };
     write_private(&dta.path("identity"), &format!("{identity}\n"));
     let from_file = dta.arg("identity");
-    let said = find(&key, &["--identity-file", &from_file]).ok();
+    let said = find(&key, &format!("--identity-file {from_file:?}")).ok();
     assert!(said.contains("yes: 2 client shares were issued"), "{said}");
     assert!(said.contains("key:      matches this log"), "{said}");
     assert!(!said.contains(&identity), "{said}");
@@ -277,11 +275,11 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
         said.contains("1 entry with time permits, 0 requests"),
         "{said}"
     );
-    let said = find(&key, &["--identity", &lost]).ok();
+    let said = find(&key, &format!("--identity {lost:?}")).ok();
     let left_out =
         "0 entries with time permits, 1 request refused as revoked\nrevoked:  now by acme\n";
     assert!(said.contains(left_out), "{said}");
-    let said = find(&key, &["--identity", &stranger, "--json"]).ok();
+    let said = find(&key, &format!("--identity {stranger:?} --json")).ok();
     let said: Value = serde_json::from_str(&said).unwrap();
     assert_eq!(said["found"], serde_json::json!({}));
     assert_eq!(said["revoked"], serde_json::json!({}));
@@ -292,7 +290,10 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
         &dta.path("wrong.logkey"),
         &text.replace(&secret, &"5a".repeat(32)),
     );
-    let ran = find(&dta.arg("wrong.logkey"), &["--identity-file", &from_file]);
+    let ran = find(
+        &dta.arg("wrong.logkey"),
+        &format!("--identity-file {from_file:?}"),
+    );
     assert_eq!(ran.stdout, "");
     let said = ran.failed(4);
     assert!(said.contains("is not this log's key"), "{said}");
@@ -300,16 +301,24 @@ fn who_has_the_log_key_finds_an_identity_in_the_log_and_nobody_else_does() {
         &dta.path("of-another"),
         &text.replace(dta.authority_id(), &"07".repeat(32)),
     );
-    let said = find(&dta.arg("of-another"), &["--identity-file", &from_file]).failed(4);
+    let said = find(
+        &dta.arg("of-another"),
+        &format!("--identity-file {from_file:?}"),
+    )
+    .failed(4);
     assert!(said.contains("is the key for log dta/0707"), "{said}");
     write_private(&dta.path("no-key"), "{}");
-    let said = find(&dta.arg("no-key"), &["--identity-file", &from_file]).failed(1);
+    let said = find(
+        &dta.arg("no-key"),
+        &format!("--identity-file {from_file:?}"),
+    )
+    .failed(1);
     assert!(
         said.contains("is not a log key: expected one line"),
         "{said}"
     );
-    let said = find(&key, &["--identity", "abcd"]).failed(2);
+    let said = find(&key, "--identity abcd").failed(2);
     assert!(said.contains("this is not an identity"), "{said}");
-    let said = find(&key, &["--non-interactive"]).failed(2);
+    let said = find(&key, "--non-interactive").failed(2);
     assert!(said.contains("--identity-file"), "{said}");
 }

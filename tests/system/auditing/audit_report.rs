@@ -13,14 +13,13 @@ use crate::common::customer::{Customer, new_identity};
 use crate::common::process::Ran;
 use crate::common::{Dta, copy_directory};
 
-fn report(dta: &Dta, log: &str, out: &str, more: &[&str]) -> Ran {
+fn report(dta: &Dta, log: &str, out: &str, more: &str) -> Ran {
     let log = dta.arg(log);
     let vkey = dta.arg("out/authority.vkey");
     let out = dta.arg(out);
-    let common = [
-        "audit", "report", "--log", &log, "--vkey", &vkey, "--out", &out,
-    ];
-    dta.dta(&[&common, more].concat())
+    dta.dta(&format!(
+        "audit report --log {log:?} --vkey {vkey:?} --out {out:?} {more}"
+    ))
 }
 
 /// Parses the page as XML, which is stricter than a browser: every tag is closed and all text is escaped.
@@ -49,7 +48,7 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     for _ in 0..2 {
         assert_eq!(customer.client_share(&dta, &new_identity()).status, 200);
     }
-    dta.operator(&["customer", "suspend", "acme"]).ok();
+    dta.operator("customer suspend acme").ok();
     assert_eq!(customer.client_share(&dta, &new_identity()).status, 403);
     dta.authority.as_mut().unwrap().kill();
     dta.start_authority();
@@ -59,7 +58,7 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
     let day = |entry: &serde_json::Value| entry["time"].as_str().unwrap()[..10].to_owned();
     let first = day(&entries[0]);
     let last = day(&entries[entries.len() - 1]);
-    let period = ["--from", &first, "--to", &last];
+    let period = format!("--from {first:?} --to {last:?}");
     let said = report(&dta, "state/audit", "month.html", &period).ok();
     assert!(
         said.contains(&format!("period:   {} entries", entries.len())),
@@ -101,7 +100,7 @@ fn the_page_of_a_period_says_what_happened_and_whether_the_log_verifies() {
         &dta,
         "state/audit",
         "no.html",
-        &["--from", &last, "--to", "2020-01-01"],
+        &format!("--from {last:?} --to 2020-01-01"),
     )
     .failed(2);
     assert!(said.contains("a report must cover 1 to 366 days"), "{said}");
@@ -257,22 +256,14 @@ fn a_month_of_three_customers_is_drawn_and_a_hostile_name_stays_text() {
     let directory = tempfile::tempdir().unwrap();
     let here = |name: &str| directory.path().join(name).display().to_string();
     std::fs::write(here("vkey"), a_month(&directory.path().join("audit"))).unwrap();
+    let log = here("audit");
+    let vkey = here("vkey");
+    let out = here("month.html");
     let said = crate::common::process::run(
-        &[
-            "audit",
-            "report",
-            "--log",
-            &here("audit"),
-            "--vkey",
-            &here("vkey"),
-            "--from",
-            "2026-11-01",
-            "--to",
-            "2026-11-30",
-            "--out",
-            &here("month.html"),
-            "--json",
-        ],
+        &format!(
+            "audit report --log {log:?} --vkey {vkey:?} --from 2026-11-01 --to 2026-11-30 \
+             --out {out:?} --json"
+        ),
         &[],
     )
     .ok();
@@ -428,7 +419,7 @@ fn a_share_after_a_lock_fails_verify_and_heads_the_report() {
             .status,
         200
     );
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     dta.authority.as_mut().unwrap().kill();
     let share = dta
         .audit_entries()
@@ -463,16 +454,16 @@ fn a_share_after_a_lock_fails_verify_and_heads_the_report() {
     let day = &share["time"].as_str().unwrap()[..10];
     let [log, key, out] =
         ["state/audit", "out/authority.vkey", "page.html"].map(|name| dta.arg(name));
-    dta.dta(&[
-        "audit", "report", "--log", &log, "--vkey", &key, "--from", day, "--to", day, "--out", &out,
-    ])
+    dta.dta(&format!(
+        "audit report --log {log:?} --vkey {key:?} --from {day:?} --to {day:?} --out {out:?}"
+    ))
     .failed(4);
     let page = std::fs::read_to_string(out).unwrap();
     for said in [
         "an IMPOSSIBLE history",
         "the authority was sealed",
         vkey.trim(),
-        dta.dta(&["--version"]).ok().trim(),
+        dta.dta("--version").ok().trim(),
     ] {
         assert!(page.contains(said), "{said}");
     }

@@ -5,22 +5,13 @@ use crate::common::process::Ran;
 use crate::common::{Dta, copy_directory};
 
 /// `dta audit witness cosign` with the test's keys.
-fn cosign(dta: &Dta, out: &str, source: &[&str]) -> Ran {
+fn cosign(dta: &Dta, out: &str, source: &str) -> Ran {
     let witness = dta.arg("witness");
     let vkey = dta.arg("out/authority.vkey");
     let out = dta.arg(out);
-    let common = [
-        "audit",
-        "witness",
-        "cosign",
-        "--witness",
-        &witness,
-        "--vkey",
-        &vkey,
-        "--out",
-        &out,
-    ];
-    dta.dta(&[&common, source].concat())
+    dta.dta(&format!(
+        "audit witness cosign --witness {witness:?} --vkey {vkey:?} --out {out:?} {source}"
+    ))
 }
 
 #[test]
@@ -30,23 +21,23 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     let witness = dta.arg("witness");
     let new_key = || {
         let name = "witness.example/one";
-        dta.dta(&[
-            "audit", "witness", "new-key", "--name", name, "--out", &witness,
-        ])
+        dta.dta(&format!(
+            "audit witness new-key --name {name:?} --out {witness:?}"
+        ))
     };
     let said = new_key().ok();
     assert!(said.contains("public:  witness.example/one+"), "{said}");
     new_key().failed(6);
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     dta.authority.as_mut().unwrap().terminate();
 
     let log = dta.arg("state/audit");
-    let said = cosign(&dta, "first", &["--log", &log]).failed(6);
+    let said = cosign(&dta, "first", &format!("--log {log:?}")).failed(6);
     assert!(said.contains("has never cosigned this log"), "{said}");
-    let said = cosign(&dta, "first", &["--log", &log, "--begin"]).ok();
+    let said = cosign(&dta, "first", &format!("--log {log:?} --begin")).ok();
     assert!(said.contains("this is the first checkpoint"), "{said}");
-    cosign(&dta, "first", &["--log", &log]).failed(6);
-    let said = cosign(&dta, "again", &["--log", &log, "--begin"]).failed(6);
+    cosign(&dta, "first", &format!("--log {log:?}")).failed(6);
+    let said = cosign(&dta, "again", &format!("--log {log:?} --begin")).failed(6);
     assert!(said.contains("leave out --begin"), "{said}");
     let before = dta.path("before");
     copy_directory(&dta.path("state/audit"), &before);
@@ -60,23 +51,23 @@ fn a_witness_cosigns_what_grew_by_log_and_by_file_and_verify_demands_it() {
     let vkey = dta.arg("out/authority.vkey");
     let proof = dta.arg("proof");
     let checkpoint = dta.arg("state/audit/checkpoint");
-    let said = cosign(&dta, "second", &["--checkpoint", &checkpoint]).failed(4);
+    let said = cosign(&dta, "second", &format!("--checkpoint {checkpoint:?}")).failed(4);
     assert!(said.contains("there is no proof that the log of"), "{said}");
-    dta.dta(&[
-        "audit", "prove", "--log", &log, "--vkey", &vkey, "--since", &first, "--out", &proof,
-    ])
+    dta.dta(&format!(
+        "audit prove --log {log:?} --vkey {vkey:?} --since {first:?} --out {proof:?}"
+    ))
     .ok();
     let said = cosign(
         &dta,
         "second",
-        &["--checkpoint", &checkpoint, "--proof", &proof],
+        &format!("--checkpoint {checkpoint:?} --proof {proof:?}"),
     )
     .ok();
     assert!(said.contains("entries, all unchanged"), "{said}");
 
     // An earlier copy of the log counts as truncated.
     let cut = before.display().to_string();
-    let said = cosign(&dta, "third", &["--log", &cut]).failed(4);
+    let said = cosign(&dta, "third", &format!("--log {cut:?}")).failed(4);
     assert!(
         said.contains("the checkpoint is old, or the log was truncated"),
         "{said}"

@@ -10,7 +10,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     dta.snapshot();
     // Two holders see the log after the snapshot.
     dta.unlock(&[1, 2]);
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     dta.enter_share(1, &dta.share(1)).ok();
     let seen = dta.holder_key(1).with_added_extension("seen");
     let before = std::fs::read_to_string(&seen).unwrap();
@@ -23,17 +23,15 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
         let log = dta.arg("state/audit");
         let key = dta.arg("out/authority.vkey");
         let memory = seen.display().to_string();
-        dta.dta(&[
-            "audit", "verify", "--log", &log, "--vkey", &key, "--seen", &memory,
-        ])
+        dta.dta(&format!(
+            "audit verify --log {log:?} --vkey {key:?} --seen {memory:?}"
+        ))
     };
     verify(&dta).ok();
     let vkey = dta.arg("out/authority.vkey");
     let note = dta.arg("kept-note");
     let log = dta.arg("state/audit");
-    let by_note = [
-        "audit", "verify", "--log", &log, "--vkey", &vkey, "--seen", &note,
-    ];
+    let by_note = format!("audit verify --log {log:?} --vkey {vkey:?} --seen {note:?}");
     dta.dta(&by_note).ok();
 
     // The disks are rolled back, and nothing on the machine contradicts them.
@@ -48,21 +46,16 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     assert!(is_noticed(&said), "{said}");
     assert!(said.contains("call the other holders"), "{said}");
     let request = dta.path("request.txt").display().to_string();
-    dta.operator(&["session", "request", "--out", &request])
+    dta.operator(&format!("session request --out {request:?}"))
         .ok();
-    let remote = dta.dta(&[
-        "unlock",
-        "--remote",
-        &request,
-        "--share",
-        &dta.share(1).display().to_string(),
-        "--holder-key",
-        &dta.holder_key(1).display().to_string(),
-        "--passphrase-file",
-        &dta.arg("passphrase"),
-        "--out",
-        &dta.arg("answer.txt"),
-    ]);
+    let share = dta.share(1);
+    let holder_key = dta.holder_key(1);
+    let passphrase_file = dta.arg("passphrase");
+    let out = dta.arg("answer.txt");
+    let remote = dta.dta(&format!(
+        "unlock --remote {request:?} --share {share:?} --holder-key {holder_key:?} \
+         --passphrase-file {passphrase_file:?} --out {out:?}"
+    ));
     assert!(is_noticed(&remote.failed(4)));
     assert!(!dta.path("answer.txt").exists());
     assert_eq!(std::fs::read_to_string(&seen).unwrap(), before);
@@ -71,8 +64,7 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_holder_who_saw_more_of_it() {
     // If the operators have explained why, the holder continues.
     let key = dta.holder_key(1).display().to_string();
     let id = dta.authority_id();
-    let forget = ["holder", "forget-log", "--holder-key", &key, "--authority"];
-    let forget = [&forget[..], &[id]].concat();
+    let forget = format!("holder forget-log --holder-key {key:?} --authority {id:?}");
     let said = dta.dta(&forget).ok();
     assert!(said.starts_with("forgotten: "), "{said}");
     let said = dta.dta(&forget).failed(4);
@@ -96,15 +88,15 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_customer_and_by_whoever_gets_its_c
     let started = std::time::Instant::now();
     while size_of(&kept) < begun + 20 {
         assert!(started.elapsed().as_secs() < 60, "{}", size_of(&kept));
-        customer.request(&["server-share"]).ok();
+        customer.request("server-share").ok();
     }
     let seen = kept.display().to_string();
     let verify = |dta: &Dta| {
         let log = dta.arg("state/audit");
         let key = dta.arg("out/authority.vkey");
-        dta.dta(&[
-            "audit", "verify", "--log", &log, "--vkey", &key, "--seen", &seen,
-        ])
+        dta.dta(&format!(
+            "audit verify --log {log:?} --vkey {key:?} --seen {seen:?}"
+        ))
     };
     let said = verify(&dta).ok();
     assert!(
@@ -119,17 +111,12 @@ fn a_log_that_was_rolled_back_is_noticed_by_a_customer_and_by_whoever_gets_its_c
     // One holder was given a reason, and another was absent.
     let key = dta.holder_key(1).display().to_string();
     let id = dta.authority_id();
-    dta.dta(&[
-        "holder",
-        "forget-log",
-        "--holder-key",
-        &key,
-        "--authority",
-        id,
-    ])
+    dta.dta(&format!(
+        "holder forget-log --holder-key {key:?} --authority {id:?}"
+    ))
     .ok();
     dta.unlock(&[1, 3]);
-    let said = customer.request(&["server-share"]).failed(4);
+    let said = customer.request("server-share").failed(4);
     assert!(said.contains("D-TA shown"), "{said}");
     assert!(said.contains("the log was truncated"), "{said}");
     assert!(

@@ -173,7 +173,7 @@ fn the_check_up_reports_each_d_ta_its_clock_and_a_wrong_name() {
         clock.set(seconds);
         says(
             customer
-                .request_under(&clock.environment(), &["key", "--dta", "west"])
+                .request_under(&clock.environment(), "key --dta west")
                 .failed(4),
             side,
         );

@@ -18,7 +18,7 @@ fn unlock_without_flags_says_who_asks_and_offers_the_files_at_home() {
     let socket = dta.arg("operator.sock");
     let mut terminal = dta.on_terminal_with(
         "vt100",
-        &["unlock"],
+        "unlock",
         &[("HOME", &home), ("DTA_SOCKET", &socket)],
     );
     terminal

@@ -274,7 +274,7 @@ fn ctrl_c_is_left_to_the_command_and_a_hang_up_ends_everything() {
         term: "dumb",
     };
     let script = "trap : INT; sh -c 'echo ready; exec sleep 600'; echo again; read word; dta $word; sleep 600";
-    let mut terminal = Pty::start(place, &["dev", "--", "sh", "-c", script]);
+    let mut terminal = Pty::start(place, &format!("dev -- sh -c {script:?}"));
 
     terminal.expect("ready").press(b"\x03");
     terminal.answer("again", "status").expect("unlocked");
@@ -409,7 +409,7 @@ fn without_softhsm2_dev_says_what_to_install() {
 #[test]
 fn a_name_in_place_of_an_identity_leads_to_the_command_that_makes_one() {
     for call in ["client-share", "time-permit", "revoke", "lift"] {
-        let said = run(&["request", call, "--identity", "alice"], &[]).failed(2);
+        let said = run(&format!("request {call:?} --identity alice"), &[]).failed(2);
         assert!(said.contains("dta request new-identity"), "{said}");
     }
 }

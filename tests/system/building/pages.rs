@@ -87,14 +87,7 @@ fn room() -> Room {
 /// The shares that the customer's server would get for this identity, one from each D-TA.
 fn shares_of(room: &Room, identity: &str) -> Vec<String> {
     let ask = |dta| {
-        let what = [
-            "client-share",
-            "--raw",
-            "--identity",
-            identity,
-            "--dta",
-            dta,
-        ];
+        let what = format!("client-share --raw --identity {identity:?} --dta {dta:?}");
         room.customer.request(&what).ok().trim().to_owned()
     };
     ["north", "south"].map(ask).into()
@@ -218,14 +211,7 @@ fn a_browser_redeems_tickets_across_origins_if_the_page_is_of_a_registered_one()
     let policy = room.customer.path("policy.toml");
     std::fs::write(&policy, format!("origins = [{:?}]\n", site.origin())).unwrap();
     for dta in &room.dtas {
-        let set = [
-            "customer",
-            "policy",
-            "set",
-            "acme",
-            "--file",
-            policy.to_str().unwrap(),
-        ];
+        let set = format!("customer policy set acme --file {policy:?}");
         dta.operator(&set).ok();
     }
     let title = press_the_button(&room, &site);

@@ -79,7 +79,7 @@ fn the_go_example_fetches_the_same_share_as_dta_request_and_checks_its_proof() {
 
     // The second run compares the log with the checkpoint that the first has kept.
     let expected = customer
-        .request(&["client-share", "--identity", &identity, "--raw"])
+        .request(&format!("client-share --identity {identity:?} --raw"))
         .ok();
     assert_eq!(fetch().ok(), expected);
     assert_eq!(fetch().ok(), expected);

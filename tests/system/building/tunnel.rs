@@ -212,14 +212,10 @@ fn a_renewed_pass_keeps_its_connections_and_a_revoked_or_expired_one_ends_them()
     );
     fs::write(fleet.0.path("policy.toml"), "permit_window_days = 14").unwrap();
     for dta in [&one, &two] {
-        dta.operator(&[
-            "customer",
-            "policy",
-            "set",
-            "plant-machines",
-            "--file",
-            &fleet.0.arg("policy.toml"),
-        ])
+        dta.operator(&format!(
+            "customer policy set plant-machines --file {:?}",
+            fleet.0.arg("policy.toml")
+        ))
         .ok();
     }
     // Whoever has kept the machine's file gets no pass from it either.
@@ -381,14 +377,9 @@ fn a_reload_takes_a_new_key_even_if_its_pass_is_shorter() {
     let renew_for = |days: u32| {
         fleet.write("policy.toml", &format!("permit_window_days = {days}"));
         let file = fleet.0.arg("policy.toml");
-        dta.operator(&[
-            "customer",
-            "policy",
-            "set",
-            "plant-machines",
-            "--file",
-            &file,
-        ])
+        dta.operator(&format!(
+            "customer policy set plant-machines --file {file:?}"
+        ))
         .ok();
         fleet.run("machine renew").ok();
     };

@@ -94,7 +94,7 @@ fn two_servers_with_two_parts_of_three_log_a_device_in_and_lock_it() {
     let customer = Customer::of(&[&one, &two], "shop");
     let members = [&one, &two, &three];
     let section = customer.section(&three);
-    customer.split(&members, &["--threshold", "2", "--new", "--add", &section]);
+    customer.split(&members, &format!("--threshold 2 --new --add {section:?}"));
     customer.finish_split(&members);
     logs_in_mistypes_and_is_locked(&customer, [(&three, "3/1"), (&one, "1/3")]);
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use ceremony::keys::HolderSecrets;
 use ceremony::keys::passphrase::Passphrase;
 
+use crate::common::arguments::{IntoArguments, to_line};
 use crate::common::process::Ran;
 use crate::common::{Dta, copy_directory, write_holder};
 use crate::storage::backup::{lose_the_disk, restore};
@@ -66,7 +67,7 @@ pub fn write_next_plan(dta: &Dta, file: &str, admins: &[&str]) {
 
 /// Adds the `follows` line to a plan.
 pub fn follow_the_set_in_force(dta: &Dta, file: &str) {
-    let status = admin(dta, "status", &["--json"]).ok();
+    let status = admin(dta, "status", "--json").ok();
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     let follows = format!("plan = 1\nfollows = {}\n", status["set_id"]);
     let plan = std::fs::read_to_string(dta.path(file)).unwrap();
@@ -85,19 +86,13 @@ fn run_ceremony(dta: &Dta, more: &[&str]) -> Ran {
 }
 
 /// `dta ceremony admin COMMAND` on this D-TA.
-pub fn admin(dta: &Dta, command: &str, more: &[&str]) -> Ran {
-    let state = dta.arg("state");
-    let hsm = dta.hsm.config_path().display().to_string();
-    let fixed = [
-        "ceremony",
-        "admin",
-        command,
-        "--state-dir",
-        &state,
-        "--hsm-config",
-        &hsm,
-    ];
-    dta.dta(&[&fixed, more].concat())
+pub fn admin(dta: &Dta, command: &str, more: impl IntoArguments) -> Ran {
+    let state = dta.path("state");
+    let hsm = dta.hsm.config_path();
+    let more = to_line(more);
+    dta.dta(&format!(
+        "ceremony admin {command} --state-dir {state:?} --hsm-config {hsm:?} {more}"
+    ))
 }
 
 /// The flags for these holders with their shares in `dir`.
@@ -156,7 +151,7 @@ fn the_so_pin_is_asked_for_by_a_plan_with_an_admin_set_and_a_wrong_one_costs_not
 #[test]
 fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_before() {
     let mut dta = founded("locked");
-    let status = admin(&dta, "status", &[]).ok();
+    let status = admin(&dta, "status", "").ok();
     assert!(
         status.contains("number 1, 2 of 3") && status.contains("follows it"),
         "{status}"
@@ -169,8 +164,8 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
     let people = with_shares(&dta, &["ann", "cleo"], "admin-1");
     let new_pin = dta.arg("new-pin");
     let out = dta.arg("admin-2");
-    let flags = ["--user-pin-out", &new_pin, "--out", &out, "--json"];
-    let said = admin(&dta, "reset-pin", &[&flags[..], &words(&people)].concat()).ok();
+    let flags = format!("--user-pin-out {new_pin:?} --out {out:?} --json");
+    let said = admin(&dta, "reset-pin", &format!("{flags} {}", to_line(&people))).ok();
     let said: serde_json::Value = serde_json::from_str(&said).unwrap();
     assert_eq!(
         (&said["number"], &said["waived"][0]),
@@ -178,10 +173,14 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
     );
 
     // It never overwrites a file, and never accepts shares of the previous set.
-    let said = admin(&dta, "reset-pin", &[&flags[..], &words(&people)].concat()).failed(6);
+    let said = admin(&dta, "reset-pin", &format!("{flags} {}", to_line(&people))).failed(6);
     assert!(said.contains("new-pin already exists"), "{said}");
-    let again = ["--out", &dta.arg("admin-3")];
-    let said = admin(&dta, "renew", &[&again[..], &words(&people)].concat()).failed(4);
+    let said = admin(
+        &dta,
+        "renew",
+        &format!("--out {:?} {}", dta.arg("admin-3"), to_line(&people)),
+    )
+    .failed(4);
     assert!(
         said.contains("this share is from epoch 1, which epoch 2 has replaced"),
         "{said}"
@@ -193,16 +192,16 @@ fn a_locked_out_user_is_let_in_again_by_the_admin_set_and_the_d_ta_unlocks_as_be
 
     // Nobody has installed the new PIN, and no try is spent on the old one.
     crate::common::write_private(&pin_file, &lost);
-    let finished = admin(&dta, "finish", &[&["--json"], &words(&people)[..]].concat());
+    let finished = admin(&dta, "finish", &format!("--json {}", to_line(&people)));
     let finished: serde_json::Value = serde_json::from_str(&finished.ok()).unwrap();
     assert_eq!(finished["settled"], serde_json::json!([]));
     let status: serde_json::Value =
-        serde_json::from_str(&admin(&dta, "status", &["--json"]).ok()).unwrap();
+        serde_json::from_str(&admin(&dta, "status", "--json").ok()).unwrap();
     assert_eq!(status["hsms"][0]["user_pin"], "normal", "{status}");
 
     std::fs::rename(dta.path("new-pin"), &pin_file).unwrap();
     dta.start();
-    let said = admin(&dta, "status", &[]).failed(6);
+    let said = admin(&dta, "status", "").failed(6);
     assert!(said.contains("try: stop the authority first"), "{said}");
     dta.unlock(&[1]);
     dta.audit_verify().ok();
@@ -233,21 +232,17 @@ fn the_set_goes_to_other_holders_by_a_plan() {
     let text = format!("{before}[admin]{two}{rest}");
     std::fs::write(dta.path("next.toml"), text).unwrap();
     follow_the_set_in_force(&dta, "next.toml");
-    let flags = [
-        "--plan",
-        &dta.arg("next.toml"),
-        "--out",
-        &dta.arg("admin-2"),
-    ];
+    let out = dta.arg("admin-2");
+    let flags = format!("--plan {:?} --out {out:?}", dta.arg("next.toml"));
     // A PIN protects ann's new share. A PIN for a copy that nobody makes is not used in its place.
     let pin = dta.arg("ann.pin");
     crate::common::write_private(&dta.path("ann.pin"), "4821907");
     let renewed = |pin_file: &str| {
-        let pin_file = ["--pin-file", pin_file];
+        let pin_file = format!("--pin-file {pin_file:?}");
         admin(
             &dta,
             "renew",
-            &[&flags[..], &pin_file, &words(&people)].concat(),
+            &format!("{flags} {pin_file} {}", to_line(&people)),
         )
     };
     let said = renewed(&format!("ann:2={pin}")).failed(2);
@@ -263,14 +258,14 @@ fn the_set_goes_to_other_holders_by_a_plan() {
         "{said}"
     );
     assert!(said.contains("number 2, 2 of 2"), "{said}");
-    let status = admin(&dta, "status", &["--json"]).ok();
+    let status = admin(&dta, "status", "--json").ok();
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(
         (&status["m"], &status["n"], &status["number"]),
         (&2.into(), &2.into(), &2.into())
     );
     assert_eq!(status["hsms"][0]["settled"], true);
-    let said = admin(&dta, "finish", &words(&people)).ok();
+    let said = admin(&dta, "finish", &people).ok();
     let said = Vec::from_iter(said.split_whitespace()).join(" ");
     let set = status["set_id"].as_str().unwrap();
     let wanted =
@@ -280,8 +275,16 @@ fn the_set_goes_to_other_holders_by_a_plan() {
     let people = with_shares(&dta, &["ann", "bea"], "admin-2");
     let share = share_of(&dta, "ann", "admin-2");
     let share_pin = format!("{}={pin}", share.display());
-    let flags = ["--out", &dta.arg("admin-3"), "--share-pin", &share_pin];
-    let said = admin(&dta, "renew", &[&flags[..], &words(&people)].concat()).ok();
+    let said = admin(
+        &dta,
+        "renew",
+        &format!(
+            "--out {:?} --share-pin {share_pin:?} {}",
+            dta.arg("admin-3"),
+            to_line(&people)
+        ),
+    )
+    .ok();
     assert!(said.contains("number 3, 2 of 2"), "{said}");
 }
 
@@ -306,14 +309,14 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
     let out = dta.arg("admin-2");
     let approve = |name: &str| {
         let key = dta.arg(&format!("{name}.holder"));
-        let approve = ["ceremony", "approve", &plan, "--holder-key", &key, "--json"];
-        let more = [
-            "--out",
-            &dta.arg("."),
-            "--passphrase-file",
-            &dta.arg("passphrase"),
-        ];
-        let said = dta.dta(&[&approve[..], &more].concat()).ok();
+        let passphrase_file = dta.arg("passphrase");
+        let said = dta
+            .dta(&format!(
+                "ceremony approve {plan:?} --holder-key {key:?} --json --out {:?} \
+                 --passphrase-file {passphrase_file:?}",
+                dta.arg(".")
+            ))
+            .ok();
         let said: serde_json::Value = serde_json::from_str(&said).unwrap();
         said["approval"].as_str().unwrap().to_owned()
     };
@@ -341,15 +344,16 @@ fn a_plan_for_the_next_admin_set_needs_its_approvers_and_is_good_for_one_set() {
         said.contains("the plan needs 2 approvals of this exact file but has 1 (xena)"),
         "{said}"
     );
-    let reset = [
-        "--user-pin-out",
-        &dta.arg("new-pin"),
-        "--plan",
-        &plan,
-        "--out",
-        &out,
-    ];
-    let said = admin(&dta, "reset-pin", &[&reset[..], &words(&people)].concat()).failed(4);
+    let said = admin(
+        &dta,
+        "reset-pin",
+        &format!(
+            "--user-pin-out {:?} --plan {plan:?} --out {out:?} {}",
+            dta.arg("new-pin"),
+            to_line(&people)
+        ),
+    )
+    .failed(4);
     assert!(said.contains("the plan needs 2 approvals"), "{said}");
     assert!(!dta.path("new-pin").exists());
     let used = |dta: &Dta| {
@@ -385,7 +389,7 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
     let mut dta = founded("apart");
     dta.start();
     dta.unlock(&[1]);
-    let hash = dta.operator(&["ceremony", "reshare", "--hash"]).ok();
+    let hash = dta.operator("ceremony reshare --hash").ok();
     let hsm_config = dta.hsm.config_path().display().to_string();
     let write = |name: &str, holders: &[&str]| {
         let mut arguments = vec!["ceremony", "plan", "--authority", "apart", "--m", "2"];
@@ -413,23 +417,23 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
     let one = dta.arg("one.toml");
 
     // Checking the plan alone does not consult the admin set.
-    dta.dta(&["ceremony", "check", &both]).ok();
+    dta.dta(&format!("ceremony check {both:?}")).ok();
     let wanted = "2 of the planned unlock holders are in admin set 1, which holds the SO PIN: with unlock M = 2 and \
                   admin M = 2 they could open both sets alone, which is never allowed";
     let flat = |said: String| said.split_whitespace().collect::<Vec<_>>().join(" ");
-    let said = flat(dta.operator(&["ceremony", "check", &both]).failed(6));
+    let said = flat(dta.operator(&format!("ceremony check {both:?}")).failed(6));
     assert!(said.contains(wanted), "{said}");
     assert!(said.contains("dta ceremony admin renew"), "{said}");
-    let said = dta.operator(&["ceremony", "reshare", &both, "--open"]);
+    let said = dta.operator(&format!("ceremony reshare {both:?} --open"));
     let said = flat(said.failed(6));
     assert!(said.contains(wanted), "{said}");
-    let said = flat(dta.operator(&["ceremony", "check", &one]).failed(6));
+    let said = flat(dta.operator(&format!("ceremony check {one:?}")).failed(6));
     let wanted = "ann would be in two sets: the planned unlock set and the current admin set";
     assert!(said.contains(wanted), "{said}");
     let plan = std::fs::read_to_string(&one).unwrap();
     let meant = "plan = 1\nsome_hold_two = \"some people hold shares of two sets\"\n";
     std::fs::write(&one, plan.replacen("plan = 1\n", meant, 1)).unwrap();
-    dta.operator(&["ceremony", "check", &one]).ok();
+    dta.operator(&format!("ceremony check {one:?}")).ok();
     let opened = dta.audit_entries();
     let opened = opened
         .iter()
@@ -441,7 +445,7 @@ fn a_reshare_to_people_who_have_the_so_pin_is_refused_by_check_and_by_the_author
 fn a_rehearsal_ends_with_a_login_by_the_so_pin_of_the_admin_set() {
     let dta = planned("trial");
     let said = dta
-        .dta(&["ceremony", "rehearse", &dta.arg("plan.toml")])
+        .dta(&format!("ceremony rehearse {:?}", dta.arg("plan.toml")))
         .ok();
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     let wanted =
@@ -453,7 +457,7 @@ fn a_rehearsal_ends_with_a_login_by_the_so_pin_of_the_admin_set() {
 #[test]
 fn a_d_ta_without_an_admin_set_says_so() {
     let dta = Dta::found("without", 1, 1);
-    let said = admin(&dta, "status", &[]).failed(6);
+    let said = admin(&dta, "status", "").failed(6);
     assert!(said.contains("this D-TA has no admin set"), "{said}");
 }
 
@@ -469,15 +473,15 @@ fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
     let renew = |copy: &str| {
         let onto = format!("{copy}=paper");
         let back = format!("{copy}={scan}");
-        let more = [
-            "--out",
-            &dta.arg("admin-2"),
-            "--onto",
-            &onto,
-            "--paper-readback",
-            &back,
-        ];
-        admin(&dta, "renew", &[&words(&people)[..], &more].concat())
+        admin(
+            &dta,
+            "renew",
+            &format!(
+                "{} --out {:?} --onto {onto:?} --paper-readback {back:?}",
+                to_line(&people),
+                dta.arg("admin-2")
+            ),
+        )
     };
     assert!(
         renew("ann:2")
@@ -509,10 +513,11 @@ fn a_renewed_share_is_made_on_paper_and_renews_the_set_again() {
     // ann brings the scan instead of her old share.
     people[1] = scan;
     people.splice(6.., with_shares(&dta, &["bea"], "admin-2"));
+    let out = dta.arg("admin-3");
     admin(
         &dta,
         "renew",
-        &[&words(&people)[..], &["--out", &dta.arg("admin-3")]].concat(),
+        &format!("{} --out {out:?}", to_line(&people)),
     )
     .ok();
 }
@@ -524,7 +529,7 @@ fn use_first_set(dta: &Dta, command: &str) -> Ran {
     if command == "reset-pin" {
         flags.extend(["--user-pin-out".to_owned(), dta.arg("new-pin")]);
     }
-    admin(dta, command, &words(&flags))
+    admin(dta, command, &flags)
 }
 
 #[track_caller]
@@ -586,10 +591,15 @@ fn a_restored_machine_changes_no_pin_before_its_first_unlock() {
     let mut dta = founded("restored");
     dta.start();
     dta.unlock(&[1]);
-    dta.operator(&["backup", "--out", &dta.arg("one.backup")])
+    dta.operator(&format!("backup --out {:?}", dta.arg("one.backup")))
         .ok();
     lose_the_disk(&mut dta);
-    restore(&dta, "one.backup", &["--audit", &dta.arg("saved")]).ok();
+    restore(
+        &dta,
+        "one.backup",
+        &format!("--audit {:?}", dta.arg("saved")),
+    )
+    .ok();
 
     assert_changes_are_refused(&dta, 6, &["was restored and has not been unlocked since"]);
 
@@ -597,7 +607,7 @@ fn a_restored_machine_changes_no_pin_before_its_first_unlock() {
     dta.unlock(&[1]);
     dta.authority.take().unwrap().terminate();
     let people = with_shares(&dta, &["ann", "bea"], "admin-1");
-    admin(&dta, "finish", &words(&people)).ok();
+    admin(&dta, "finish", &people).ok();
     assert_the_pins_are_as_founded(&dta);
 }
 
@@ -614,8 +624,12 @@ fn finish_takes_over_no_token_with_another_d_tas_checkpoint() {
 
     let people = with_shares(&dta, &["ann", "bea"], "admin-1");
     let so_pin = dta.hsm.so_pin_path().display().to_string();
-    let flags = ["--so-pin-file", &so_pin];
-    let said = admin(&dta, "finish", &[&flags[..], &words(&people)].concat()).failed(6);
+    let said = admin(
+        &dta,
+        "finish",
+        &format!("--so-pin-file {so_pin:?} {}", to_line(&people)),
+    )
+    .failed(6);
     assert!(
         said.contains("another D-TA's checkpoint, dta-log-07"),
         "{said}"
@@ -623,7 +637,7 @@ fn finish_takes_over_no_token_with_another_d_tas_checkpoint() {
     assert_no_try_is_spent(&dta);
 
     // An admin set that has the SO PIN already may go on using it.
-    admin(&dta, "finish", &words(&people)).ok();
+    admin(&dta, "finish", &people).ok();
     assert_the_pins_are_as_founded(&dta);
 }
 
@@ -648,16 +662,18 @@ fn hsm_check_does_not_try_a_so_pin_that_an_admin_set_has_replaced() {
     let config = dta.hsm.config_path().display().to_string();
     let so_pin = dta.hsm.so_pin_path().display().to_string();
 
-    let check = ["hsm", "check", "--json", "--config", &config];
-    let more = ["--so-pin-file", &so_pin];
-    let said = dta.dta(&[&check[..], &more].concat()).ok();
+    let said = dta
+        .dta(&format!(
+            "hsm check --json --config {config:?} --so-pin-file {so_pin:?}"
+        ))
+        .ok();
     assert!(said.contains("the SO PIN was not tried"), "{said}");
     assert_no_try_is_spent(&dta);
 }
 
 #[track_caller]
 fn assert_no_try_is_spent(dta: &Dta) {
-    let status = admin(dta, "status", &["--json"]).ok();
+    let status = admin(dta, "status", "--json").ok();
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     for pin in ["user_pin", "so_pin"] {
         assert_eq!(status["hsms"][0][pin], "normal", "{status}");

@@ -117,7 +117,7 @@ impl Office {
 
     /// The number of the newest admin set, and whether the HSM follows it.
     fn status(&self) -> (u64, bool) {
-        let status = admin(&self.dta, "status", &["--json"]).ok();
+        let status = admin(&self.dta, "status", "--json").ok();
         let status: Value = serde_json::from_str(&status).unwrap();
         let settled = status["hsms"][0]["settled"].as_bool().unwrap();
         (status["number"].as_u64().unwrap(), settled)

@@ -1,8 +1,7 @@
 //! The admin set at the terminal: the golden screens, and the state after an abort.
 
-use crate::ceremonies::admin::{
-    admin, founded, mode, share_of, with_shares, words, write_next_plan,
-};
+use crate::ceremonies::admin::{admin, founded, mode, share_of, with_shares, write_next_plan};
+use crate::common::arguments::to_line;
 use crate::common::golden::golden;
 use crate::common::pty::{Pty, assert_plain};
 use crate::common::{Dta, PASSPHRASE};
@@ -81,8 +80,12 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     write_next_plan(&dta, "strangers.toml", &["xena", "yves", "zoe"]);
     let plan = dta.arg("strangers.toml");
     let out = dta.arg("admin-2");
-    let flags = ["--plan", &plan, "--out", &out];
-    let said = admin(&dta, "renew", &[&flags[..], &words(&people)].concat()).failed(4);
+    let said = admin(
+        &dta,
+        "renew",
+        &format!("--plan {plan:?} --out {out:?} {}", to_line(&people)),
+    )
+    .failed(4);
     let said = Vec::from_iter(said.split_whitespace()).join(" ");
     let cause = "caused by: only 0 holders of the new admin set opened their shares; 2 are needed";
     for wanted in [&state, cause, remedy] {
@@ -94,7 +97,7 @@ fn a_so_pin_that_was_put_together_and_no_set_dealt_is_still_in_force_and_to_be_r
     let said = admin(
         &dta,
         "renew",
-        &[&["--out", &*out], &words(&people)[..]].concat(),
+        &format!("--out {out:?} {}", to_line(&people)),
     )
     .ok();
     assert!(said.contains("number 2, 2 of 3"), "{said}");
@@ -160,7 +163,7 @@ fn the_so_pin_stays_apart_while_a_holder_who_is_here_has_said_no() {
 /// A D-TA's only HSM, and the number of the admin set that it follows.
 #[track_caller]
 fn settled(dta: &Dta) -> (String, u64) {
-    let status = admin(dta, "status", &["--json"]).ok();
+    let status = admin(dta, "status", "--json").ok();
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     let hsm = &status["hsms"][0];
     assert_eq!(hsm["settled"], true);

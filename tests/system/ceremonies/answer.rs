@@ -4,6 +4,7 @@
 use operator_protocol::session::SessionRequest;
 use serde_json::Value;
 
+use crate::common::arguments::{IntoArguments, to_line};
 use crate::common::customer::Customer;
 use crate::common::pty::{Place, Pty};
 use crate::common::typed::says;
@@ -18,25 +19,14 @@ fn asking(name: &str) -> Dta {
     dta
 }
 
-fn line(dta: &Dta, more: &[&str]) -> Vec<String> {
-    let request = dta.arg("request.txt");
-    let out = dta.arg("answer.txt");
-    let [key, share] = [dta.holder_key(1), dta.share(1)].map(|path| path.display().to_string());
-    let fixed = [
-        "answer",
-        &request,
-        "--out",
-        &out,
-        "--holder-key",
-        &key,
-        "--share",
-        &share,
-    ];
-    fixed
-        .iter()
-        .chain(more)
-        .map(|word| (*word).to_owned())
-        .collect()
+fn line(dta: &Dta, more: impl IntoArguments) -> Vec<String> {
+    let request = dta.path("request.txt");
+    let out = dta.path("answer.txt");
+    let key = dta.holder_key(1);
+    let share = dta.share(1);
+    let more = to_line(more);
+    format!("answer {request:?} --out {out:?} --holder-key {key:?} --share {share:?} {more}")
+        .into_arguments()
 }
 
 #[test]
@@ -70,19 +60,19 @@ fn at_a_terminal_the_purpose_is_shown_and_typed_before_the_passphrase() {
         environment: &[],
         term: "dumb",
     };
-    let mut slip = Pty::start(place, &line(&dta, &[]));
+    let mut slip = Pty::start(place, &line(&dta, ""));
     slip.answer("type the word: ", "drill")
         .expect("you typed something else");
     assert_eq!(slip.end().code, 4);
 
-    let mut holder = Pty::start(place, &line(&dta, &[]));
+    let mut holder = Pty::start(place, &line(&dta, ""));
     holder
         .expect("is for: unlock")
         .answer("type the word: ", "Unlock")
         .answer(".holder: ", PASSPHRASE)
         .answer("[y/N] ", "y");
     assert_eq!(holder.end().code, 0);
-    dta.operator(&["session", "submit", &dta.arg("answer.txt")])
+    dta.operator(&format!("session submit {:?}", dta.arg("answer.txt")))
         .ok();
     assert_eq!(dta.status()["state"], "unlocked");
 }
@@ -155,28 +145,30 @@ fn one_more_hsm_is_answered_with_the_reviewed_plan_only() {
     let plan = dta.arg("hsm.plan");
     let other = dta.arg("other.plan");
     let text = dta
-        .operator(&["hsm", "plan", "--add", "--hsm-socket", &socket])
+        .operator(&format!("hsm plan --add --hsm-socket {socket:?}"))
         .ok();
     std::fs::write(&plan, &text).unwrap();
     std::fs::write(&other, text + "# another\n").unwrap();
-    dta.operator(&["hsm", "add", &plan, "--open", "--hsm-socket", &socket])
+    dta.operator(&format!("hsm add {plan:?} --open --hsm-socket {socket:?}"))
         .ok();
-    dta.operator(&["hsm", "add", "--request", "--out", &dta.arg("request.txt")])
+    let out = dta.arg("request.txt");
+    dta.operator(&format!("hsm add --request --out {out:?}"))
         .ok();
 
-    let told = [
-        "--purpose",
-        "hsm-add",
-        "--passphrase-file",
-        &dta.arg("passphrase"),
-    ];
-    let answer = |more: &[&str]| dta.dta(&line(&dta, &[&told, more].concat()));
-    assert!(answer(&[]).failed(2).contains("pass --plan"));
-    assert!(answer(&["--plan", &other]).failed(4).contains("plan"));
-    answer(&["--plan", &plan]).ok();
-    dta.operator(&["hsm", "add", "--submit", &dta.arg("answer.txt")])
+    let passphrase_file = dta.arg("passphrase");
+    let told = format!("--purpose hsm-add --passphrase-file {passphrase_file:?}");
+    let answer = |more: &str| dta.dta(&line(&dta, &format!("{told} {more}")));
+    assert!(answer("").failed(2).contains("pass --plan"));
+    assert!(
+        answer(&format!("--plan {other:?}"))
+            .failed(4)
+            .contains("plan")
+    );
+    answer(&format!("--plan {plan:?}")).ok();
+    dta.operator(&format!("hsm add --submit {:?}", dta.arg("answer.txt")))
         .ok();
-    dta.operator(&["hsm", "add", "--commit", "--out", &dta.arg("papers")])
+    let out = dta.arg("papers");
+    dta.operator(&format!("hsm add --commit --out {out:?}"))
         .ok();
     assert!(dta.hsms()[1]["serial"].is_string());
 }
@@ -185,7 +177,7 @@ fn one_more_hsm_is_answered_with_the_reviewed_plan_only() {
 fn with_the_holder_of<const N: usize>(first: &Dta, names: [&str; N]) -> [Dta; N] {
     names.map(|name| {
         let mut dta = Dta::before_the_ceremony(name, 1, 1);
-        std::fs::write(dta.path("plan.toml"), plan_for(&dta, first, &[])).unwrap();
+        std::fs::write(dta.path("plan.toml"), plan_for(&dta, first, "")).unwrap();
         std::fs::copy(first.holder_key(1), dta.holder_key(1)).unwrap();
         dta.run_ceremony().ok();
         dta.start();
@@ -193,26 +185,21 @@ fn with_the_holder_of<const N: usize>(first: &Dta, names: [&str; N]) -> [Dta; N]
     })
 }
 
-fn plan_for(dta: &Dta, home: &Dta, more: &[&str]) -> String {
+fn plan_for(dta: &Dta, home: &Dta, more: &str) -> String {
     let public = home.holder_key(1).with_extension("holder.pub");
     let public = format!("--holder-pub={}", public.display());
     let config = format!("--hsm-config={}", dta.hsm.config_path().display());
-    let plan = [
-        "ceremony",
-        "plan",
-        "--authority",
-        &dta.name,
-        "--m=1",
-        &config,
-        &public,
-    ];
-    dta.dta(&[&plan, more].concat()).ok()
+    dta.dta(&format!(
+        "ceremony plan --authority {:?} --m=1 {config:?} {public:?} {more}",
+        dta.name
+    ))
+    .ok()
 }
 
 fn ask_to_unlock(dta: &Dta) {
-    dta.operator(&["session", "open"]).ok();
-    dta.operator(&["session", "request", "--out", &dta.arg("request.txt")])
-        .ok();
+    dta.operator("session open").ok();
+    let out = dta.arg("request.txt");
+    dta.operator(&format!("session request --out {out:?}")).ok();
 }
 
 /// The command line of a visit by the holder of `home`, with the requests and shares of these D-TAs.
@@ -254,31 +241,29 @@ fn one_passphrase_answers_an_unlock_a_reshare_and_a_change_of_hsms() {
     let socket = second.socket().display().to_string();
     std::fs::write(
         &hsm_plan,
-        west.operator(&["hsm", "plan", "--add", "--hsm-socket", &socket])
+        west.operator(&format!("hsm plan --add --hsm-socket {socket:?}"))
             .ok(),
     )
     .unwrap();
-    west.operator(&["hsm", "add", &hsm_plan, "--open", "--hsm-socket", &socket])
+    west.operator(&format!(
+        "hsm add {hsm_plan:?} --open --hsm-socket {socket:?}"
+    ))
+    .ok();
+    let out = west.arg("request.txt");
+    west.operator(&format!("hsm add --request --out {out:?}"))
         .ok();
-    west.operator(&["hsm", "add", "--request", "--out", &west.arg("request.txt")])
-        .ok();
-    let hash = north.operator(&["ceremony", "reshare", "--hash"]).ok();
+    let hash = north.operator("ceremony reshare --hash").ok();
     std::fs::write(
         &reshare_plan,
-        plan_for(&north, &east, &["--succeeds", hash.trim()]),
+        plan_for(&north, &east, &format!("--succeeds {:?}", hash.trim())),
     )
     .unwrap();
     north
-        .operator(&["ceremony", "reshare", &reshare_plan, "--open"])
+        .operator(&format!("ceremony reshare {reshare_plan:?} --open"))
         .ok();
+    let out = north.arg("request.txt");
     north
-        .operator(&[
-            "ceremony",
-            "reshare",
-            "--request",
-            "--out",
-            &north.arg("request.txt"),
-        ])
+        .operator(&format!("ceremony reshare --request --out {out:?}"))
         .ok();
 
     let place = Place {
@@ -314,29 +299,29 @@ fn one_passphrase_answers_an_unlock_a_reshare_and_a_change_of_hsms() {
         .answer("[y/N] ", "y");
     holder.end().ok();
 
-    east.operator(&["session", "submit", &written(&east, "east-unlock-")])
-        .ok();
+    east.operator(&format!(
+        "session submit {:?}",
+        written(&east, "east-unlock-")
+    ))
+    .ok();
     assert_eq!(east.status()["state"], "unlocked");
     north
-        .operator(&[
-            "ceremony",
-            "reshare",
-            "--submit",
-            &written(&east, "north-reshare-"),
-        ])
+        .operator(&format!(
+            "ceremony reshare --submit {:?}",
+            written(&east, "north-reshare-")
+        ))
         .ok();
+    let out = north.arg("papers");
     north
-        .operator(&[
-            "ceremony",
-            "reshare",
-            "--commit",
-            "--out",
-            &north.arg("papers"),
-        ])
+        .operator(&format!("ceremony reshare --commit --out {out:?}"))
         .ok();
-    west.operator(&["hsm", "add", "--submit", &written(&east, "west-hsm-add-")])
-        .ok();
-    west.operator(&["hsm", "add", "--commit", "--out", &west.arg("papers")])
+    west.operator(&format!(
+        "hsm add --submit {:?}",
+        written(&east, "west-hsm-add-")
+    ))
+    .ok();
+    let out = west.arg("papers");
+    west.operator(&format!("hsm add --commit --out {out:?}"))
         .ok();
 }
 
@@ -375,7 +360,7 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
     );
     let report: Value = serde_json::from_str(&east.dta(&keyless).stdout).unwrap();
     assert_eq!(report["unanswered"][1]["request"], west.arg("request.txt"));
-    let said = east.dta(&line(&east, &["--paper", "-"])).failed(2);
+    let said = east.dta(&line(&east, "--paper -")).failed(2);
     assert!(said.contains("one request takes at most"), "{said}");
 
     let passphrase = east.arg("passphrase");
@@ -419,8 +404,11 @@ fn a_bad_request_is_named_and_costs_no_other_answer() {
     for (at, dta) in [&east, &west].into_iter().enumerate() {
         let answer = &report["answers"][at];
         assert_eq!(answer["request"], dta.arg("request.txt"));
-        dta.operator(&["session", "submit", answer["answer_file"].as_str().unwrap()])
-            .ok();
+        dta.operator(&format!(
+            "session submit {:?}",
+            answer["answer_file"].as_str().unwrap()
+        ))
+        .ok();
         assert_eq!(dta.status()["state"], "unlocked");
     }
 }
@@ -434,18 +422,12 @@ fn one_visit_signs_for_a_split_at_two_dealers() {
     east.unlock(&[1]);
     north.unlock(&[1]);
     let customer = Customer::of(&members, "acme");
-    let words = customer.order_split(&["--threshold=2", "--new"]);
+    let words = customer.order_split("--threshold=2 --new");
     for dta in members {
         customer.join(dta, &members, &words, &[]).ok();
-        dta.operator(&[
-            "customer",
-            "join",
-            "acme",
-            "--request",
-            "--out",
-            &dta.arg("request.txt"),
-        ])
-        .ok();
+        let out = dta.arg("request.txt");
+        dta.operator(&format!("customer join acme --request --out {out:?}"))
+            .ok();
     }
     let more = [
         "--purpose=split",
@@ -454,16 +436,13 @@ fn one_visit_signs_for_a_split_at_two_dealers() {
     ];
     east.dta(&visit(&east, &members, &[], &more)).ok();
     for (dta, start) in [(&east, "east-split-"), (&north, "north-split-")] {
-        dta.operator(&[
-            "customer",
-            "join",
-            "acme",
-            "--submit",
-            &written(&east, start),
-        ])
+        dta.operator(&format!(
+            "customer join acme --submit {:?}",
+            written(&east, start)
+        ))
         .ok();
     }
-    assert!(customer.try_split(&[]).ok().contains("written"));
+    assert!(customer.try_split("").ok().contains("written"));
 }
 
 #[test]
@@ -483,7 +462,7 @@ fn several_answers_are_submitted_at_once_and_a_bad_one_stops_no_other() {
         submit("?.txt").ok(),
         "is accepted\nunlocked\nnot needed: 3.txt\n",
     );
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
 
     let ran = submit("request.txt 1.txt 1.txt nowhere.txt 3.txt 2.txt --json");
     assert_eq!(ran.code, 4, "{ran:?}");

@@ -1,11 +1,11 @@
 //! The founding ceremony from plan to verified transcript, as people see it: approvals, script, golden screens.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use crate::common::Dta;
+use crate::common::arguments::IntoArguments;
 use crate::common::golden::golden;
-use crate::common::process::{Ran, dta};
+use crate::common::process::Ran;
 
 /// A D-TA before its ceremony. Its plan requires both of two approvers.
 pub(crate) fn planned(name: &str) -> Dta {
@@ -22,7 +22,7 @@ pub(crate) fn planned(name: &str) -> Dta {
     for approver in ["xena", "yves"] {
         here(
             &dta,
-            &["holder", "new", approver, "--passphrase-file", "passphrase"],
+            &format!("holder new {approver:?} --passphrase-file passphrase"),
         )
         .ok();
         flag("--approver-pub", dta.arg(&format!("{approver}.holder.pub")));
@@ -33,86 +33,53 @@ pub(crate) fn planned(name: &str) -> Dta {
 }
 
 /// Runs `dta` in the D-TA's own directory, where relative paths look the same on every machine.
-pub(crate) fn here(dta: &Dta, arguments: &[&str]) -> Ran {
+pub(crate) fn here(dta: &Dta, arguments: impl IntoArguments) -> Ran {
     with(dta, arguments, &[])
 }
 
 /// The same, with extra environment variables.
-pub(crate) fn with(dta_: &Dta, arguments: &[&str], environment: &[(&str, &Path)]) -> Ran {
-    let (name, value) = dta_.hsm.environment();
-    Command::new(dta())
-        .args(arguments)
-        .current_dir(dta_.path("."))
-        .env(name, value)
-        .envs(environment.iter().copied())
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
-        .into()
+pub(crate) fn with(dta: &Dta, arguments: impl IntoArguments, environment: &[(&str, &Path)]) -> Ran {
+    let mut command = dta.command(arguments);
+    command.envs(environment.iter().copied());
+    command.output().unwrap().into()
 }
 
 pub(crate) fn approve(dta: &Dta, name: &str) -> Ran {
     let key = format!("{name}.holder");
     here(
         dta,
-        &[
-            "ceremony",
-            "approve",
-            "plan.toml",
-            "--holder-key",
-            &key,
-            "--passphrase-file",
-            "passphrase",
-        ],
+        &format!("ceremony approve plan.toml --holder-key {key:?} --passphrase-file passphrase"),
     )
 }
 
 /// `dta ceremony run` with all holders and these approvals.
 pub(crate) fn run(dta: &Dta, approvals: &[&str]) -> Ran {
-    let hsm = dta.hsm.config_path().display().to_string();
-    let mut arguments = vec![
-        "ceremony",
-        "run",
-        "plan.toml",
-        "--state-dir",
-        "state",
-        "--out",
-        "out",
-    ];
-    arguments.extend(["--hsm-config", &hsm]);
+    let hsm = dta.hsm.config_path();
+    let mut line =
+        format!("ceremony run plan.toml --state-dir state --out out --hsm-config {hsm:?}");
     for approval in approvals {
-        arguments.extend(["--approval", approval]);
+        line += &format!(" --approval {approval:?}");
     }
-    let keys: Vec<_> = (1..=3)
-        .map(|number| dta.holder_key(number).display().to_string())
-        .collect();
-    for key in &keys {
-        arguments.extend(["--holder-key", key, "--passphrase-file", "passphrase"]);
+    for key in (1..=3).map(|number| dta.holder_key(number)) {
+        line += &format!(" --holder-key {key:?} --passphrase-file passphrase");
     }
-    here(dta, &arguments)
+
+    here(dta, &line)
 }
 
 fn verify(dta: &Dta, plan: &str) -> Ran {
     here(
         dta,
-        &[
-            "ceremony",
-            "verify",
-            "--transcript",
-            "out/transcript.json",
-            "--manifest",
-            "out/manifest.json",
-            "--plan",
-            plan,
-            "--vkey",
-            "out/authority.vkey",
-        ],
+        &format!(
+            "ceremony verify --transcript out/transcript.json --manifest out/manifest.json \
+             --plan {plan:?} --vkey out/authority.vkey"
+        ),
     )
 }
 
 /// The approval of `name`, which must be the only one.
 pub(crate) fn approval_of(dta: &Dta, name: &str) -> String {
-    let plan = here(dta, &["ceremony", "check", "plan.toml", "--json"]).ok();
+    let plan = here(dta, "ceremony check plan.toml --json").ok();
     let plan: serde_json::Value = serde_json::from_str(&plan).unwrap();
     format!("{}-{name}.approval", plan["plan"].as_str().unwrap())
 }
@@ -142,15 +109,9 @@ mod smoke {
         let key = dta.holder_key(1).display().to_string();
         let said = here(
             &dta,
-            &[
-                "ceremony",
-                "approve",
-                "plan.toml",
-                "--holder-key",
-                &key,
-                "--passphrase-file",
-                "passphrase",
-            ],
+            &format!(
+                "ceremony approve plan.toml --holder-key {key:?} --passphrase-file passphrase"
+            ),
         )
         .failed(4);
         assert!(
@@ -187,10 +148,7 @@ fn the_screens_of_a_founding_ceremony_are_the_golden_ones() {
     let mut shown = |command: &str, ran: Ran| {
         said.push_str(&format!("$ dta ceremony {command}\n{}\n", ran.ok()))
     };
-    shown(
-        "check plan.toml",
-        here(&dta, &["ceremony", "check", "plan.toml"]),
-    );
+    shown("check plan.toml", here(&dta, "ceremony check plan.toml"));
     shown(
         "approve plan.toml --holder-key xena.holder",
         approve(&dta, "xena"),
@@ -214,18 +172,18 @@ fn a_suite_that_the_plan_does_not_name_is_given_to_no_customer() {
     dta.start();
     dta.unlock(&[1]);
     let key = dta.arg("customer");
-    dta.dta(&["request", "new-key", "--out", &key]).ok();
-    let add = |name: &str, suite: &[&str]| {
+    dta.dta(&format!("request new-key --out {key:?}")).ok();
+    let add = |name: &str, suite: &str| {
         let public = format!("{key}.pub");
-        dta.operator(&[&["customer", "add", name, "--key", &public], suite].concat())
+        dta.operator(&format!("customer add {name:?} --key {public:?} {suite}"))
     };
-    let said = add("legacy", &["--suite", "MILAGRO", "--accept-milagro-risk"]).failed(4);
+    let said = add("legacy", "--suite MILAGRO --accept-milagro-risk").failed(4);
     assert!(
         said.contains("this D-TA's manifest does not allow suite MILAGRO; it allows: RO, NU"),
         "{said}"
     );
     assert!(said.contains("try: choose one of these suites"), "{said}");
-    add("core", &["--suite", "NU"]).ok();
+    add("core", "--suite NU").ok();
     let entries = dta.audit_entries();
     assert!(
         entries.iter().all(|entry| entry["customer"] != "legacy"),
@@ -236,24 +194,24 @@ fn a_suite_that_the_plan_does_not_name_is_given_to_no_customer() {
 #[test]
 fn the_script_is_printed_and_words_go_both_ways() {
     let dta = planned("script");
-    let text = here(&dta, &["ceremony", "script", "plan.toml"]).ok();
+    let text = here(&dta, "ceremony script plan.toml").ok();
     assert!(text.contains("Exception sheets"), "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80));
-    let html = here(&dta, &["ceremony", "script", "plan.toml", "--html"]).ok();
+    let html = here(&dta, "ceremony script plan.toml --html").ok();
     assert!(html.starts_with("<!DOCTYPE html>"), "{html}");
 
     let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
     let succeeds = format!("plan = 1\nsucceeds = \"{}\"\n", "7f".repeat(32));
     let of_a_reshare = plan.replacen("plan = 1\n", &succeeds, 1);
     std::fs::write(dta.path("reshare.toml"), of_a_reshare).unwrap();
-    let refused = here(&dta, &["ceremony", "script", "reshare.toml"]).failed(2);
+    let refused = here(&dta, "ceremony script reshare.toml").failed(2);
     assert!(
         refused.contains("pass --manifest with the last manifest.json"),
         "{refused}"
     );
 
     let hash = "7f".repeat(32);
-    let said = here(&dta, &["ceremony", "words", &hash]).ok();
+    let said = here(&dta, &format!("ceremony words {hash:?}")).ok();
     assert!(
         said.contains("legal winner thank year wave sausage"),
         "{said}"
@@ -261,7 +219,7 @@ fn the_script_is_printed_and_words_go_both_ways() {
     let words: Vec<_> = said.split_whitespace().skip(1).collect();
     let back = here(&dta, &[&["ceremony", "words"], &words[..]].concat()).ok();
     assert_eq!(back, said);
-    let wrong = here(&dta, &["ceremony", "words", "legal winner"]).failed(4);
+    let wrong = here(&dta, "ceremony words 'legal winner'").failed(4);
     assert!(
         wrong.contains("found 2 words, but a 32-byte hash has 24"),
         "{wrong}"

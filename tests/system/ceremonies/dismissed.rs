@@ -134,9 +134,9 @@ fn assert_only_the_true_request_is_answered(
         dta.dta(&line)
     };
 
-    dta.operator(&["lock"]).ok();
-    dta.operator(&["session", "open"]).ok();
-    dta.operator(&["session", "request", "--out", &dta.arg("true.txt")])
+    dta.operator("lock").ok();
+    dta.operator("session open").ok();
+    dta.operator(&format!("session request --out {:?}", dta.arg("true.txt")))
         .ok();
     let request = SessionRequest::from_armour(&fs::read(dta.path("true.txt")).unwrap()).unwrap();
     let set_id = request.chain.current().unlock.set_id();
@@ -155,7 +155,10 @@ fn assert_only_the_true_request_is_answered(
 
     answer("true.txt").ok();
     let said = dta
-        .operator(&["session", "submit", &dta.arg("laptop/answer.txt")])
+        .operator(&format!(
+            "session submit {:?}",
+            dta.arg("laptop/answer.txt")
+        ))
         .ok();
     assert!(said.contains("is accepted"), "{said}");
 }
@@ -225,7 +228,7 @@ fn a_share_on_paper_refuses_the_dismissed_holders() {
 fn after_a_recovery_a_holder_refuses_a_second_recovery_manifest() {
     let mut red = Red::lost("twice");
     let shares = [red.share("domain", 1), red.share("domain", 3)];
-    red.recover(&shares, &["--pins", "acme.toml"]).ok();
+    red.recover(&shares, "--pins acme.toml").ok();
     assert_eq!(
         objects(&red.spare),
         4,

@@ -12,6 +12,7 @@ use ceremony::terminal::{Echo, Line, Matter, Turn};
 use quorum::{ManifestChain, SignedManifest};
 use serde_json::Value;
 
+use crate::common::arguments::{IntoArguments, to_line};
 use crate::common::customer::{Customer, new_identity};
 use crate::common::golden::golden;
 use crate::common::process::{self, Ran};
@@ -20,13 +21,14 @@ use crate::common::{Dta, write_private};
 use crate::reshares::reshare_room::Reshare;
 
 fn backup(dta: &Dta, name: &str) {
-    dta.operator(&["backup", "--out", &dta.arg(name)]).ok();
+    dta.operator(&format!("backup --out {:?}", dta.arg(name)))
+        .ok();
 }
 
 /// `dta ceremony drill` with these words and the shares of these holders.
-fn drill(dta: &Dta, words: &[&str], holders: &[u8]) -> Ran {
-    let mut arguments: Vec<String> = ["ceremony", "drill"].map(String::from).into();
-    arguments.extend(words.iter().map(|word| (*word).to_owned()));
+fn drill(dta: &Dta, words: impl IntoArguments, holders: &[u8]) -> Ran {
+    let mut arguments = "ceremony drill".into_arguments();
+    arguments.extend(words.into_arguments());
     for number in holders {
         arguments.extend(at_the_table(
             dta,
@@ -34,7 +36,7 @@ fn drill(dta: &Dta, words: &[&str], holders: &[u8]) -> Ran {
             &dta.holder_key(*number),
         ));
     }
-    if !words.contains(&"--remote") {
+    if !arguments.iter().any(|word| word == "--remote") {
         arguments.extend(["--socket".to_owned(), dta.arg("operator.sock")]);
     }
     dta.dta(&arguments)
@@ -65,7 +67,7 @@ fn logged(dta: &Dta, event: &str) -> Vec<Value> {
 fn holders_prove_that_they_open_the_backup_sealed_or_not_and_nothing_changes() {
     let mut dta = Dta::unlocked("proof");
     let acme = Customer::of(&[&dta], "acme");
-    dta.operator(&["customer", "rotate", "acme"]).ok();
+    dta.operator("customer rotate acme").ok();
     backup(&dta, "one.backup");
     let file = dta.arg("one.backup");
     let before = dta.status();
@@ -74,13 +76,13 @@ fn holders_prove_that_they_open_the_backup_sealed_or_not_and_nothing_changes() {
     let due = before["drills"][0]["due"].as_u64().unwrap();
 
     let mut said = String::from("$ dta ceremony drill --backup east.backup\n");
-    said += &drill(&dta, &["--backup", &file], &[]).ok();
+    said += &drill(&dta, &format!("--backup {file:?}"), &[]).ok();
     for number in [1, 3] {
         said += &format!(
             "\n$ dta ceremony drill --share {} --holder-key holder-{number}.holder\n",
             dta.share(number).file_name().unwrap().display()
         );
-        let ran = drill(&dta, &[], &[number]);
+        let ran = drill(&dta, "", &[number]);
         assert_eq!(ran.code, 0, "{ran:?}");
         assert_plain(&ran.stderr);
         assert_plain(&ran.stdout);
@@ -88,7 +90,7 @@ fn holders_prove_that_they_open_the_backup_sealed_or_not_and_nothing_changes() {
         said += &ran.stdout;
     }
     said += "\n$ dta status\n";
-    said += &dta.operator(&["status"]).ok();
+    said += &dta.operator("status").ok();
     for wanted in [
         "share 3 of proof-holder-3 is accepted; 2 of 2",
         "2 master keys of 1 customer,",
@@ -110,8 +112,8 @@ fn holders_prove_that_they_open_the_backup_sealed_or_not_and_nothing_changes() {
     assert_eq!(entry["holders"].as_array().unwrap().len(), 2);
     assert_eq!(entry["backup"], logged(&dta, "backup-made")[0]["backup"]);
 
-    dta.operator(&["lock"]).ok();
-    drill(&dta, &["--backup", &file], &[2, 3]).ok();
+    dta.operator("lock").ok();
+    drill(&dta, &format!("--backup {file:?}"), &[2, 3]).ok();
     let status = dta.status();
     assert_eq!(status["state"], "sealed", "a drill does not go live");
     dta.authority.as_mut().unwrap().terminate();
@@ -131,12 +133,12 @@ fn holders_elsewhere_answer_a_drill_and_no_unlock_tool_does() {
     backup(&dta, "one.backup");
     drill(
         &dta,
-        &["--backup", &dta.arg("one.backup"), "--minutes", "30"],
+        &format!("--backup {:?} --minutes 30", dta.arg("one.backup")),
         &[],
     )
     .ok();
     let request = dta.arg("request.txt");
-    drill(&dta, &["--request", &request], &[]).ok();
+    drill(&dta, &format!("--request {request:?}"), &[]).ok();
     let said = dta.dta(
         &[
             &["unlock", "--remote", &request].map(String::from)[..],
@@ -151,7 +153,12 @@ fn holders_elsewhere_answer_a_drill_and_no_unlock_tool_does() {
     );
     for number in [1, 2, 3] {
         let answer = dta.arg(&format!("answer-{number}.txt"));
-        drill(&dta, &["--remote", &request, "--out", &answer], &[number]).ok();
+        drill(
+            &dta,
+            &format!("--remote {request:?} --out {answer:?}"),
+            &[number],
+        )
+        .ok();
     }
     let said = dta.sh("dta ceremony drill --submit answer-3.txt").ok();
     assert!(!said.contains("The drill succeeded"), "{said}");
@@ -185,7 +192,7 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
     drill(&dta, &with, &[1]).ok();
     let status = dta.status();
     assert_eq!(status["drilling"]["accepted"][0]["index"], 1, "{status}");
-    let said = dta.operator(&["status"]).ok();
+    let said = dta.operator("status").ok();
     assert!(said.contains("drill     open, 1 of 2 shares, "), "{said}");
     let said = drill(&dta, &with, &[2]).failed(6);
     assert!(said.contains("a drill is already open"), "{said}");
@@ -194,7 +201,7 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
         "{said}"
     );
     assert!(!said.contains("is now closed"), "{said}");
-    drill(&dta, &["--close"], &[]).ok();
+    drill(&dta, "--close", &[]).ok();
     assert_eq!(dta.status()["drilling"], Value::Null);
     // One share is accepted, and the next is refused.
     let mut words: Vec<String> = ["ceremony", "drill"].map(String::from).into();
@@ -207,7 +214,7 @@ fn a_drill_in_which_nobody_is_is_closed_by_the_command_that_opened_it_and_status
         said.contains("note: the drill stays open with 1 of 2 shares: continue without --backup"),
         "{said}"
     );
-    let said = drill(&dta, &[], &[3]).ok();
+    let said = drill(&dta, "", &[3]).ok();
     assert!(said.contains("The drill succeeded"), "{said}");
     assert_eq!(dta.status()["drilling"], Value::Null);
 }
@@ -228,8 +235,8 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
     let forged = format!("{}{other}{}", &text[..at], &text[at + 1..]);
     write_private(&dta.path("forged.backup"), &forged);
     let file = dta.arg("forged.backup");
-    dta.dta(&["backup", "inspect", &file]).ok();
-    let said = drill(&dta, &["--backup", &file], &[1, 2]).failed(6);
+    dta.dta(&format!("backup inspect {file:?}")).ok();
+    let said = drill(&dta, &format!("--backup {file:?}"), &[1, 2]).failed(6);
     assert!(
         said.contains("it was not made by an unlocked authority of this D-TA"),
         "{said}"
@@ -241,9 +248,14 @@ fn what_does_not_open_fails_the_drill_and_is_logged_as_failed() {
 
     let other = Dta::unlocked("stranger");
     backup(&other, "other.backup");
-    let said = drill(&dta, &["--backup", &other.arg("other.backup")], &[1]).failed(6);
+    let said = drill(
+        &dta,
+        &format!("--backup {:?}", other.arg("other.backup")),
+        &[1],
+    )
+    .failed(6);
     assert!(said.contains("belongs to another authority"), "{said}");
-    let said = drill(&dta, &[], &[1]).failed(4);
+    let said = drill(&dta, "", &[1]).failed(4);
     assert!(said.contains("no drill is open"), "{said}");
 }
 
@@ -252,15 +264,15 @@ fn a_lock_wipes_what_a_drill_holds_and_an_unlock_session_comes_first() {
     let dta = Dta::unlocked("yield");
     backup(&dta, "one.backup");
     let file = dta.arg("one.backup");
-    drill(&dta, &["--backup", &file], &[1]).ok();
-    let said = drill(&dta, &["--backup", &file], &[]).failed(6);
+    drill(&dta, &format!("--backup {file:?}"), &[1]).ok();
+    let said = drill(&dta, &format!("--backup {file:?}"), &[]).failed(6);
     assert!(said.contains("a drill is already open"), "{said}");
-    dta.operator(&["lock"]).ok();
-    drill(&dta, &[], &[2]).failed(4);
-    drill(&dta, &["--backup", &file], &[1]).ok();
+    dta.operator("lock").ok();
+    drill(&dta, "", &[2]).failed(4);
+    drill(&dta, &format!("--backup {file:?}"), &[1]).ok();
     dta.enter_share(1, &dta.share(1)).ok();
-    drill(&dta, &[], &[2]).failed(4);
-    let said = drill(&dta, &["--backup", &file], &[]).failed(6);
+    drill(&dta, "", &[2]).failed(4);
+    let said = drill(&dta, &format!("--backup {file:?}"), &[]).failed(6);
     assert!(said.contains("an unlock session is open"), "{said}");
     let reasons: Vec<_> = logged(&dta, "session-closed")
         .iter()
@@ -276,7 +288,12 @@ fn a_backup_from_before_a_reshare_is_no_longer_drilled() {
     backup(&dta, "before.backup");
     let plan = Reshare::new(&dta, 2, 3);
     plan.run().ok();
-    let said = drill(&dta, &["--backup", &dta.arg("before.backup")], &[]).failed(6);
+    let said = drill(
+        &dta,
+        &format!("--backup {:?}", dta.arg("before.backup")),
+        &[],
+    )
+    .failed(6);
     assert!(
         said.contains("the backup is from epoch 1, but the current epoch is 2"),
         "{said}"
@@ -287,12 +304,17 @@ fn a_backup_from_before_a_reshare_is_no_longer_drilled() {
 fn a_reshare_ends_a_drill_that_waits_for_shares_of_the_set_before() {
     let dta = Dta::unlocked("overtaken");
     backup(&dta, "one.backup");
-    let open = ["--backup", &dta.arg("one.backup"), "--minutes", "30"];
+    let open = format!("--backup {:?} --minutes 30", dta.arg("one.backup"));
     drill(&dta, &open, &[]).ok();
     Reshare::new(&dta, 2, 3).run().ok();
     let closed = logged(&dta, "session-closed");
     assert_eq!(closed.last().unwrap()["reason"], "superseded");
-    let said = drill(&dta, &["--request", &dta.arg("request.txt")], &[]).failed(4);
+    let said = drill(
+        &dta,
+        &format!("--request {:?}", dta.arg("request.txt")),
+        &[],
+    )
+    .failed(4);
     assert!(said.contains("no drill is open"), "{said}");
     assert!(logged(&dta, "drill").is_empty(), "it did not fail");
 }
@@ -371,20 +393,20 @@ impl WithDomain {
     }
 
     /// The drill of the domain set, on a machine without any HSM.
-    fn drill(&self, numbers: &[u8], more: &[&str]) -> Ran {
-        let mut arguments: Vec<String> = ["ceremony", "drill", "--domain", "--backup"]
-            .map(String::from)
-            .into();
-        arguments.push(self.dta.arg("one.backup"));
-        arguments.extend(self.domain(numbers));
-        arguments.extend(more.iter().map(|word| (*word).to_owned()));
-        process::run(&arguments, &[])
+    fn drill(&self, numbers: &[u8], more: impl IntoArguments) -> Ran {
+        let backup = self.dta.path("one.backup");
+        let holders = to_line(&self.domain(numbers));
+        let more = to_line(more);
+        process::run(
+            &format!("ceremony drill --domain --backup {backup:?} {holders} {more}"),
+            &[],
+        )
     }
 
     fn record(&self, report: &str) -> Ran {
         let report = self.dta.arg(report);
         self.dta
-            .operator(&["ceremony", "drill", "--record", &report])
+            .operator(&format!("ceremony drill --record {report:?}"))
     }
 }
 
@@ -395,9 +417,9 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     world.unlock();
     let _acme = Customer::of(&[&world.dta], "acme");
     let _shop = Customer::of(&[&world.dta], "shop");
-    world.dta.operator(&["customer", "rotate", "acme"]).ok();
+    world.dta.operator("customer rotate acme").ok();
     backup(&world.dta, "one.backup");
-    let said = world.drill(&[1], &[]).failed(4);
+    let said = world.drill(&[1], "").failed(4);
     assert!(said.contains("1 of the 2 shares needed"), "{said}");
     let out = world.dta.arg("report.json");
     // A share from another set is refused with its file name, and the other shares count.
@@ -411,7 +433,7 @@ fn the_domain_set_opens_every_key_version_without_the_hsm_and_its_report_is_reco
     );
     assert!(ran.stderr.contains(&refused), "{ran:?}");
     assert!(ran.ok().contains("The drill succeeded"));
-    let said = world.drill(&[3, 1], &["--out", &out]).ok();
+    let said = world.drill(&[3, 1], &format!("--out {out:?}")).ok();
     assert_plain(&said);
     // The line with the report's path wraps differently depending on the test directory.
     let here = said.replace(&world.dta.arg(""), "");
@@ -492,7 +514,7 @@ fn a_report_of_many_thousand_keys_is_recorded_although_no_line_holds_it() {
     world.unlock();
     backup(&world.dta, "one.backup");
     let out = world.dta.arg("report.json");
-    world.drill(&[1, 2], &["--out", &out]).ok();
+    world.drill(&[1, 2], &format!("--out {out:?}")).ok();
     let long = with_synthetic_keys(&world, "report.json", 8_000, &[1, 2]);
     // Longer than a line of the operator socket.
     assert!(long.len() > 1024 * 1024, "{}", long.len());
@@ -545,6 +567,6 @@ fn a_copy_on_paper_under_a_pin_is_drilled_without_anybody_being_asked() {
         said.contains("share 1 of leaf-holder-1 is accepted; 1 of 2"),
         "{said}"
     );
-    let said = drill(&dta, &[], &[2]).ok();
+    let said = drill(&dta, "", &[2]).ok();
     assert!(said.contains("The drill succeeded"), "{said}");
 }

@@ -44,7 +44,7 @@ fn killed_at_any_moment_of_an_unlock_it_is_sealed_and_its_holders_open_it() {
         if round % 10 == 9 {
             // After nine kills, the state still opens with the founding shares.
             dta.unlock(&[2, 1]);
-            dta.operator(&["lock"]).ok();
+            dta.operator("lock").ok();
         }
         let mut authority = dta.authority.take().unwrap();
         std::thread::scope(|scope| {
@@ -105,7 +105,7 @@ fn a_disk_that_is_full_at_any_write_of_an_unlock_opens_nothing_and_loses_nothing
         dta.authority = start_on(&disk, &dta);
         if dta.authority.is_some() {
             let said = unlock(&dta);
-            let code = dta.operator(&["status"]).code;
+            let code = dta.operator("status").code;
             let refused = said.iter().find(|said| said.code != 0);
             if let Some(refused) = refused {
                 assert!(
@@ -149,17 +149,17 @@ fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
     for name in ["acme", "other"] {
         let key = dta.arg(&format!("{name}.key"));
         let public = dta.arg(&format!("{name}.pub"));
-        run(&["request", "new-key", "--out", &key], &[]).ok();
-        dta.operator(&["customer", "add", name, "--key", &public])
+        run(&format!("request new-key --out {key:?}"), &[]).ok();
+        dta.operator(&format!("customer add {name:?} --key {public:?}"))
             .ok();
     }
     disk("h");
-    let said = dta.operator(&["customer", "suspend", "acme"]);
+    let said = dta.operator("customer suspend acme");
     assert_eq!(said.code, 7, "{said:?}");
     assert!(said.stderr.contains("the change was made"), "{said:?}");
     disk("-");
-    dta.operator(&["customer", "suspend", "other"]).ok();
-    let shown = dta.operator(&["customer", "show", "acme"]).ok();
+    dta.operator("customer suspend other").ok();
+    let shown = dta.operator("customer show acme").ok();
     assert!(shown.contains("suspended"), "{shown}");
     authority.terminate();
     let log = dta.path("state/audit");
@@ -205,7 +205,7 @@ fn the_hsm_lost_after_any_share_leaves_it_sealed_and_the_shares_are_kept() {
             "{lost_after}: {}",
             dta.status()
         );
-        dta.operator(&["lock"]).ok();
+        dta.operator("lock").ok();
     }
 }
 
@@ -236,18 +236,18 @@ fn a_tool_whose_output_fills_the_disk_says_so() {
 fn every_documented_exit_code_occurs() {
     let mut dta = Dta::before_the_ceremony("codes", 1, 1);
     let plan = dta.arg("plan.toml");
-    let code = |arguments: &[&str]| dta.dta(arguments).code;
-    assert_eq!(code(&["ceremony", "check", &plan]), 0);
-    assert_eq!(code(&["status", "--socket", "/nonexistent"]), 1, "failed");
-    assert_eq!(code(&["status", "--no-such-flag"]), 2, "usage");
+    let code = |arguments: &str| dta.dta(arguments).code;
+    assert_eq!(code(&format!("ceremony check {plan:?}")), 0);
+    assert_eq!(code("status --socket /nonexistent"), 1, "failed");
+    assert_eq!(code("status --no-such-flag"), 2, "usage");
     assert_eq!(
-        code(&["holder", "new", "zoe", "--non-interactive"]),
+        code("holder new zoe --non-interactive"),
         2,
         "a missing answer"
     );
     write_private(&dta.path("bad.toml"), "plan = 1\n");
     assert_eq!(
-        code(&["ceremony", "check", &dta.arg("bad.toml")]),
+        code(&format!("ceremony check {:?}", dta.arg("bad.toml"))),
         4,
         "refused"
     );
@@ -259,15 +259,15 @@ fn every_documented_exit_code_occurs() {
     assert_eq!(dta.run_ceremony().code, 6, "exists already");
     dta.hsm.start_with(dta_binary()).unwrap();
     dta.start_authority();
-    assert_eq!(dta.operator(&["status"]).code, 3, "sealed");
+    assert_eq!(dta.operator("status").code, 3, "sealed");
     dta.authority.take();
     let disk = FullDisk::new();
     dta.authority = start_on(&disk, &dta);
-    assert_eq!(dta.operator(&["status"]).code, 3, "sealed");
+    assert_eq!(dta.operator("status").code, 3, "sealed");
     disk.fill_at(1);
     let _ = dta.enter_share(1, &dta.share(1));
-    assert_eq!(dta.operator(&["status"]).code, 7, "audit blocked");
-    let help = run(&["--help"], &[]).ok().replace("\n", " ");
+    assert_eq!(dta.operator("status").code, 7, "audit blocked");
+    let help = run("--help", &[]).ok().replace("\n", " ");
     for word in [
         "0 done",
         "1 failed",

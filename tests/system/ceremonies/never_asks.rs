@@ -2,6 +2,7 @@
 //! anything.
 
 use crate::ceremonies::admin;
+use crate::common::arguments::{IntoArguments, to_line};
 use crate::common::customer::Customer;
 use crate::common::process::Ran;
 use crate::common::{Dta, write_private};
@@ -10,8 +11,8 @@ const PIN: &str = "97531864";
 
 /// Runs the command on a terminal, where it could otherwise prompt.
 #[track_caller]
-fn names_the_flag(dta: &Dta, words: &[&str], flag: &str) {
-    let words = [words, &["--non-interactive"]].concat();
+fn names_the_flag(dta: &Dta, words: impl IntoArguments, flag: &str) {
+    let words = format!("{} --non-interactive", to_line(words));
     let Ran { code, stdout, .. } = dta.on_terminal("vt100", &words).end();
     assert_eq!(code, 2, "{words:?}: {stdout}");
     // The terminal may wrap lines anywhere.
@@ -28,8 +29,8 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
     dta.unlock(&[1]);
     let backup = dta.arg("one.backup");
     let socket = dta.arg("operator.sock");
-    dta.operator(&["backup", "--out", &backup]).ok();
-    let hash = dta.operator(&["ceremony", "reshare", "--hash"]).ok();
+    dta.operator(&format!("backup --out {backup:?}")).ok();
+    let hash = dta.operator("ceremony reshare --hash").ok();
     let plan = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
     let succeeds = format!("plan = 1\nsucceeds = {:?}\n", hash.trim());
     std::fs::write(
@@ -40,7 +41,7 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
     let share = dta.share(1).display().to_string();
     let key = dta.holder_key(1).display().to_string();
     let hsm = dta.hsm.config_path().display().to_string();
-    let people = ["--share", &share, "--holder-key", &key];
+    let people = format!("--share {share:?} --holder-key {key:?}");
     let passphrases = "--passphrase-file";
 
     // The test device asks for its PIN before it uses its token, which is the generator of G1 here.
@@ -52,43 +53,30 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
     let server = dta.public_authority().replace("localhost", "127.0.0.1");
     names_the_flag(
         &dta,
-        &[
-            "device",
-            "login",
-            "--device",
-            "device",
-            "--no-permit",
-            "--server",
-            &server,
-        ],
+        &format!("device login --device device --no-permit --server {server:?}"),
         "--pin-file",
     );
 
-    let reshare = ["ceremony", "reshare", "reshare.toml", "--out", "new"];
-    let words = [&reshare[..], &people, &["--socket", &socket]].concat();
+    let reshare = "ceremony reshare reshare.toml --out new";
+    let words = format!("{reshare} {people} --socket {socket:?}");
     names_the_flag(&dta, &words, passphrases);
     let request = dta.arg("request.txt");
     let planned = dta.arg("reshare.toml");
-    dta.operator(&["ceremony", "reshare", &planned, "--open"])
+    dta.operator(&format!("ceremony reshare {planned:?} --open"))
         .ok();
-    dta.operator(&["ceremony", "reshare", "--request", "--out", &request])
+    dta.operator(&format!("ceremony reshare --request --out {request:?}"))
         .ok();
-    let remote = ["--remote", request.as_str(), "--answer", "answer"];
     names_the_flag(
         &dta,
-        &[&reshare[..], &people, &remote].concat(),
+        &format!("{reshare} {people} --remote {request:?} --answer answer"),
         passphrases,
     );
-    dta.operator(&["ceremony", "reshare", "--abort"]).ok();
+    dta.operator("ceremony reshare --abort").ok();
 
-    let drill = ["ceremony", "drill", "--backup", &backup];
-    let words = [&drill[..], &people, &["--socket", &socket]].concat();
+    let drill = format!("ceremony drill --backup {backup:?}");
+    let words = format!("{drill} {people} --socket {socket:?}");
     names_the_flag(&dta, &words, passphrases);
-    names_the_flag(
-        &dta,
-        &[&drill[..], &people, &["--domain"]].concat(),
-        passphrases,
-    );
+    names_the_flag(&dta, &format!("{drill} {people} --domain"), passphrases);
 
     let machine = ["--state-dir", "new", "--hsm-config", &hsm, "--out", "new"];
     let recover = [
@@ -111,7 +99,7 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
     }
     names_the_flag(
         &dta,
-        &["customer", "retire", "acme", "k1", "--socket", &socket],
+        &format!("customer retire acme k1 --socket {socket:?}"),
         "--yes KEY",
     );
     assert!(!dta.path("new").exists() && !dta.path("answer").exists());
@@ -122,7 +110,7 @@ fn with_non_interactive_no_ceremony_of_a_d_ta_that_exists_asks_for_anything() {
 fn with_non_interactive_an_operator_who_joins_a_split_is_asked_for_nothing() {
     let [east, north] = ["east", "north"].map(Dta::unlocked);
     let customer = Customer::of(&[&east, &north], "acme");
-    let words = customer.order_split(&["--new"]);
+    let words = customer.order_split("--new");
     let parties = customer.parties(&[&east, &north]);
     let socket = east.arg("operator.sock");
     let mut join = vec!["customer", "join", "acme", "--socket", &socket];
@@ -139,8 +127,7 @@ fn with_non_interactive_an_operator_who_joins_a_split_is_asked_for_nothing() {
 fn with_non_interactive_the_admin_set_is_asked_for_nothing_and_stays_as_it_was() {
     let dta = admin::founded("silent");
     let hsm = dta.hsm.config_path().display().to_string();
-    let status = ["ceremony", "admin", "status", "--state-dir", "state"];
-    let status = [&status[..], &["--hsm-config", &hsm]].concat();
+    let status = format!("ceremony admin status --state-dir state --hsm-config {hsm:?}");
     let standing = || dta.on_terminal("vt100", &status).end().stdout;
     let before = standing();
     assert!(before.contains("number 1, 2 of 3"), "{before}");
@@ -148,22 +135,16 @@ fn with_non_interactive_the_admin_set_is_asked_for_nothing_and_stays_as_it_was()
         .display()
         .to_string();
     let key = dta.arg("ann.holder");
-    let words = [
-        "ceremony",
-        "admin",
-        "reset-pin",
-        "--state-dir",
-        "state",
-        "--hsm-config",
-        &hsm,
-        "--user-pin-out",
-        "new-pin",
-        "--out",
-        "admin-2",
-    ];
+    let words = format!(
+        "ceremony admin reset-pin --state-dir state --hsm-config {hsm:?} --user-pin-out new-pin \
+         --out admin-2"
+    );
     names_the_flag(&dta, &words, "--share, --holder-key and --passphrase-file");
-    let people = ["--share", &share, "--holder-key", &key];
-    names_the_flag(&dta, &[&words[..], &people].concat(), "--passphrase-file");
+    names_the_flag(
+        &dta,
+        &format!("{words} --share {share:?} --holder-key {key:?}"),
+        "--passphrase-file",
+    );
     assert!(!dta.path("new-pin").exists() && !dta.path("admin-2").exists());
     assert_eq!(standing(), before);
 }
@@ -179,26 +160,15 @@ fn with_non_interactive_nothing_is_asked_and_the_missing_flag_is_named() {
     let hsm = dta.hsm.config_path().display().to_string();
     let pinned = dta.arg("pinned");
     std::fs::create_dir(&pinned).unwrap();
-    let quiet = |words: &[&str]| {
-        dta.on_terminal("vt100", &[words, &["--non-interactive"]].concat())
+    let quiet = |words: &str| {
+        dta.on_terminal("vt100", &format!("{words} --non-interactive"))
             .end()
     };
-    let duplicate = [
-        "holder",
-        "duplicate",
-        "--share",
-        &share,
-        "--holder-key",
-        &key,
-        "--passphrase-file",
-        "passphrase",
-        "--copy",
-        "2",
-        "--dir",
-        &pinned,
-    ];
     // A PIN-protected copy, so that there is a PIN to prompt for.
-    let made = quiet(&[&duplicate[..], &["--new-pin-file", "pin"]].concat());
+    let made = quiet(&format!(
+        "holder duplicate --share {share:?} --holder-key {key:?} --passphrase-file passphrase \
+         --copy 2 --dir {pinned:?} --new-pin-file pin"
+    ));
     assert_eq!(made.code, 0, "{}", made.stdout);
     let copy = std::fs::read_dir(&pinned)
         .unwrap()
@@ -207,82 +177,49 @@ fn with_non_interactive_nothing_is_asked_and_the_missing_flag_is_named() {
         .unwrap()
         .path();
     let copy = copy.display().to_string();
-    let missing: [(&[&str], &str); 9] = [
-        (&["holder", "new", "zoe"], "--passphrase-file"),
+    let missing: [(&str, &str); 9] = [
+        ("holder new zoe", "--passphrase-file"),
         (
-            &["holder", "inspect", &share, "--holder-key", &key],
-            "--passphrase-file",
-        ),
-        (&duplicate[..6], "--passphrase-file"),
-        (
-            &["ceremony", "approve", "plan.toml", "--holder-key", &key],
+            &format!("holder inspect {share:?} --holder-key {key:?}"),
             "--passphrase-file",
         ),
         (
-            &[
-                "ceremony",
-                "run",
-                "plan.toml",
-                "--state-dir",
-                "s",
-                "--hsm-config",
-                &hsm,
-                "--out",
-                "o",
-            ],
+            &format!("holder duplicate --share {share:?} --holder-key {key:?} --copy 3"),
+            "--passphrase-file",
+        ),
+        (
+            &format!("ceremony approve plan.toml --holder-key {key:?}"),
+            "--passphrase-file",
+        ),
+        (
+            &format!("ceremony run plan.toml --state-dir s --hsm-config {hsm:?} --out o"),
             "--holder-key",
         ),
         (
-            &["ceremony", "rehearse", "plan.toml", "--holder-key", &key],
+            &format!("ceremony rehearse plan.toml --holder-key {key:?}"),
             "--passphrase-file",
         ),
         (
-            &[
-                "unlock",
-                "--share",
-                &share,
-                "--holder-key",
-                &key,
-                "--socket",
-                &socket,
-            ],
+            &format!("unlock --share {share:?} --holder-key {key:?} --socket {socket:?}"),
             "--passphrase-file",
         ),
         (
-            &[
-                "unlock",
-                "--share",
-                &copy,
-                "--holder-key",
-                &key,
-                "--passphrase-file",
-                "passphrase",
-                "--socket",
-                &socket,
-            ],
+            &format!(
+                "unlock --share {copy:?} --holder-key {key:?} --passphrase-file passphrase \
+                 --socket {socket:?}"
+            ),
             "--pin-file",
         ),
         (
-            &[
-                "unlock",
-                "--paper",
-                "-",
-                "--holder-key",
-                &key,
-                "--passphrase-file",
-                "passphrase",
-                "--socket",
-                &socket,
-            ],
+            &format!(
+                "unlock --paper - --holder-key {key:?} --passphrase-file passphrase \
+                 --socket {socket:?}"
+            ),
             "--paper FILE",
         ),
     ];
     for (words, flag) in missing {
-        let words: Vec<_> = match words.first() {
-            Some(&"holder") if words.len() == 6 => [words, &["--copy", "3"]].concat(),
-            _ => words.to_vec(),
-        };
-        let Ran { code, stdout, .. } = quiet(&words);
+        let Ran { code, stdout, .. } = quiet(words);
         assert_eq!(code, 2, "{words:?}: {stdout}");
         let flat = stdout.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(
@@ -297,8 +234,8 @@ fn with_non_interactive_nothing_is_asked_and_the_missing_flag_is_named() {
     assert!(!dta.path("s").exists() && !dta.path("o").exists());
     // Commands that need no input work as usual.
     for words in [
-        &["status", "--socket", &socket][..],
-        &["ceremony", "check", "plan.toml"],
+        format!("status --socket {socket:?}").as_str(),
+        "ceremony check plan.toml",
     ] {
         assert_ne!(quiet(words).code, 2, "{words:?}");
     }

@@ -6,9 +6,9 @@ use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// Asserts that a command on a terminal refuses an existing file without prompting.
 #[track_caller]
-fn assert_refused_at_once(dta: &Dta, words: &[&str], file: &str) {
+fn assert_refused_at_once(dta: &Dta, words: &str, file: &str) {
     let socket = dta.arg("operator.sock");
-    let words = [words, &["--socket", &socket]].concat();
+    let words = format!("{words} --socket {socket:?}");
     let shown = dta.on_terminal("vt100", &words).end();
     assert_eq!(shown.code, 6, "{}", shown.stdout);
     let wanted = format!("{file} already exists");
@@ -36,20 +36,21 @@ fn papers_of_hsms_and_of_holders_lie_in_one_directory_and_what_is_there_is_refus
     let serial = dta.hsms()[1]["serial"].as_str().unwrap().to_owned();
 
     // At one terminal, the log's key files are in the way. Remotely, an earlier answer file is.
-    let plan = dta.hsm_plan(&["--remove", &serial]);
-    let remove = ["hsm", "remove", &plan, "--hsm-socket", &socket];
-    let here = [&remove[..], &["--out", "papers"]].concat();
+    let plan = dta.hsm_plan(&format!("--remove {serial:?}"));
+    let remove = format!("hsm remove {plan:?} --hsm-socket {socket:?}");
+    let here = format!("{remove} --out papers");
     assert_refused_at_once(&dta, &here, "papers/authority.vkey");
-    dta.operator(&[&remove[..], &["--open"]].concat()).ok();
+    dta.operator(&format!("{remove} --open")).ok();
     let request = dta.arg("hsm-request.txt");
-    dta.operator(&["hsm", "remove", "--request", "--out", &request])
+    dta.operator(&format!("hsm remove --request --out {request:?}"))
         .ok();
     write_private(&dta.path("answer.txt"), "");
     let key = dta.key_name(1);
-    let answer = ["--holder-key", &key, "--answer", "answer.txt"];
-    let elsewhere = [&["hsm", "remove", &plan, "--remote", &request], &answer[..]].concat();
+    let elsewhere = format!(
+        "hsm remove {plan:?} --remote {request:?} --holder-key {key:?} --answer answer.txt"
+    );
     assert_refused_at_once(&dta, &elsewhere, "answer.txt");
-    dta.operator(&["hsm", "abort"]).ok();
+    dta.operator("hsm abort").ok();
     dta.remove_hsm((&serial, Some(&second.socket())), "without", &[1, 2])
         .ok();
 
@@ -58,8 +59,8 @@ fn papers_of_hsms_and_of_holders_lie_in_one_directory_and_what_is_there_is_refus
     reshare.directory = "papers".to_owned();
     reshare.write();
     write_private(&dta.path("papers/transcript-4.json"), "");
-    let here = ["ceremony", "reshare", "reshare.toml", "--out", "papers"];
-    assert_refused_at_once(&dta, &here, "papers/transcript-4.json");
+    let here = "ceremony reshare reshare.toml --out papers";
+    assert_refused_at_once(&dta, here, "papers/transcript-4.json");
     std::fs::remove_file(dta.path("papers/transcript-4.json")).unwrap();
     dta.dta(&reshare.arguments()).ok();
     assert_eq!(dta.status()["set"]["epoch"], 2);
@@ -91,8 +92,8 @@ fn papers_of_hsms_and_of_holders_lie_in_one_directory_and_what_is_there_is_refus
 
     // A second attempt writes all the papers or none.
     std::fs::remove_file(dta.path("papers/manifest-4.json")).unwrap();
-    let papers = ["ceremony", "reshare", "--papers", "--out"];
-    let again = |directory: &str| dta.operator(&[&papers[..], &[&dta.arg(directory)]].concat());
+    let papers = "ceremony reshare --papers --out";
+    let again = |directory: &str| dta.operator(&format!("{papers} {:?}", dta.arg(directory)));
     let said = again("papers").failed(6);
     assert!(
         said.contains("papers/transcript-4.json already exists"),

@@ -3,13 +3,14 @@
 use std::fs::File;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::ceremonies::ceremony_flow::{planned, with};
+use crate::common::arguments::IntoArguments;
 use crate::common::golden::golden;
-use crate::common::process::{Ran, dta, wait_for};
+use crate::common::process::{Ran, wait_for};
 use crate::common::pty::CTRL_C;
 use crate::common::{Dta, PASSPHRASE};
 
@@ -22,7 +23,7 @@ fn a_rehearsal_shows_the_golden_screens_and_leaves_nothing_behind() {
     let before = listing(&dta.path("."));
     let ran = with(
         &dta,
-        &["ceremony", "rehearse", "plan.toml"],
+        "ceremony rehearse plan.toml",
         &[("TMPDIR", temporary.path())],
     );
     golden(
@@ -139,16 +140,12 @@ impl Rehearsal {
         Self::begin_with(dta, &REHEARSE, temporary)
     }
 
-    pub fn begin_with(dta_: &Dta, words: &[&str], temporary: &Path) -> Self {
+    pub fn begin_with(dta_: &Dta, words: impl IntoArguments, temporary: &Path) -> Self {
         let screens = tempfile::tempdir().unwrap();
         let file = |name: &str| File::create(screens.path().join(name)).unwrap();
-        let (name, value) = dta_.hsm.environment();
-        let child = Command::new(dta())
-            .args(words)
-            .current_dir(dta_.path("."))
-            .env(name, value)
+        let child = dta_
+            .command(words)
             .env("TMPDIR", temporary)
-            .stdin(Stdio::null())
             .stdout(file("stdout"))
             .stderr(file("stderr"))
             .spawn()

@@ -26,7 +26,7 @@ fn at_rest(name: &str) -> Dta {
     dta.start();
     let mut reshare = Reshare::new(&dta, 2, 2);
     for approver in ["xena", "yves"] {
-        let words = ["holder", "new", approver, "--passphrase-file", "passphrase"];
+        let words = format!("holder new {approver:?} --passphrase-file passphrase");
         with(&dta, &words, &[]).ok();
         let public = dta.arg(&format!("{approver}.holder.pub"));
         reshare
@@ -64,19 +64,11 @@ fn a_recovery_is_rehearsed_with_a_backup_and_another_token_of_its_own() {
         red.dta.enter_share(number, &share).ok();
     }
     let out = red.dta.arg("one.backup");
-    red.dta.operator(&["backup", "--out", &out]).ok();
+    red.dta.operator(&format!("backup --out {out:?}")).ok();
     red.write_recovery_plan("one.backup");
     let temporary = tempfile::tempdir().unwrap();
-    let words = [
-        "ceremony",
-        "rehearse",
-        "recover.toml",
-        "--for",
-        "recover",
-        "--manifest",
-        "out/manifest.json",
-    ];
-    let said = with(&red.dta, &words, &[("TMPDIR", temporary.path())]).ok();
+    let words = "ceremony rehearse recover.toml --for recover --manifest out/manifest.json";
+    let said = with(&red.dta, words, &[("TMPDIR", temporary.path())]).ok();
     for step in [
         "$ dta ceremony recover plan.toml",
         "the D-TA is recovered",
@@ -98,16 +90,10 @@ fn a_plan_for_another_moment_is_refused_before_anything_is_rehearsed() {
     assert!(said.contains("try: pass --manifest"), "{said}");
     let other = Dta::found("another", 1, 1);
     let manifest = other.arg("out/manifest.json");
-    let words = [
-        "ceremony",
-        "rehearse",
-        "reshare.toml",
-        "--manifest",
-        &manifest,
-    ];
+    let words = format!("ceremony rehearse reshare.toml --manifest {manifest:?}");
     let said = with(&dta, &words, &[]).failed(4);
     assert!(said.contains("authority differs"), "{said}");
-    let founding = ["ceremony", "rehearse", "plan.toml", "--manifest", &manifest];
+    let founding = format!("ceremony rehearse plan.toml --manifest {manifest:?}");
     let said = with(&dta, &founding, &[]).failed(2);
     assert!(said.contains("the plan has no `succeeds`"), "{said}");
 }

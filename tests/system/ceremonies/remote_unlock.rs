@@ -18,26 +18,21 @@ use crate::common::{Dta, write_private};
 impl Dta {
     /// `dta unlock --remote` on a machine that has nothing but the holder's own files and a request.
     fn answer(&self, number: u8, request: &Path, out: &Path) -> Ran {
-        let arguments: [&str; 11] = [
-            "unlock",
-            "--remote",
-            &request.display().to_string(),
-            "--out",
-            &out.display().to_string(),
-            "--share",
-            &self.share(number).display().to_string(),
-            "--holder-key",
-            &self.holder_key(number).display().to_string(),
-            "--passphrase-file",
-            &self.arg("passphrase"),
-        ];
+        let share = self.share(number);
+        let holder_key = self.holder_key(number);
+        let passphrase_file = self.arg("passphrase");
+        let arguments = format!(
+            "unlock --remote {request:?} --out {out:?} --share {share:?} \
+             --holder-key {holder_key:?} --passphrase-file {passphrase_file:?}"
+        );
         self.dta(&arguments)
     }
 
     /// Opens a session and writes its request.
     fn request(&self, name: &str) -> std::path::PathBuf {
-        self.operator(&["session", "open"]).ok();
-        self.operator(&["session", "request", "--out", &self.arg(name)])
+        self.operator("session open").ok();
+        let out = self.arg(name);
+        self.operator(&format!("session request --out {out:?}"))
             .ok();
         self.path(name)
     }
@@ -79,15 +74,15 @@ fn holders_far_apart_unlock_by_text_that_anybody_may_carry() {
     assert!(said.contains(dta.authority_id()), "{said}");
     assert_eq!(dta.status()["accepted"], json!([]));
 
-    let said = dta.operator(&["session", "submit", &dta.arg("answer-1.txt")]);
+    let said = dta.operator(&format!("session submit {:?}", dta.arg("answer-1.txt")));
     assert_eq!(
         said.ok(),
         "share 1 of far-holder-1 is accepted\nsealed, 1 of 2\n"
     );
     // A repeated answer counts once and adds no log entry.
-    let said = dta.operator(&["session", "submit", &dta.arg("answer-1.txt")]);
+    let said = dta.operator(&format!("session submit {:?}", dta.arg("answer-1.txt")));
     assert!(said.failed(4).contains("share refused, duplicate"));
-    let shown = dta.operator(&["session", "show"]).ok();
+    let shown = dta.operator("session show").ok();
     assert!(shown.contains("  accepted  far-holder-1\n"), "{shown}");
     assert!(shown.contains("  -         far-holder-2\n"), "{shown}");
 
@@ -99,7 +94,7 @@ fn holders_far_apart_unlock_by_text_that_anybody_may_carry() {
         format!("Here it is.\r\n{mail}Bye\r\n"),
     )
     .unwrap();
-    let said = dta.operator(&["session", "submit", &dta.arg("mail.txt")]);
+    let said = dta.operator(&format!("session submit {:?}", dta.arg("mail.txt")));
     assert_eq!(said.ok(), "share 3 of far-holder-3 is accepted\nunlocked\n");
     assert_eq!(
         dta.session_events(),
@@ -120,27 +115,27 @@ fn nothing_is_overwritten_and_an_answer_can_go_to_standard_output() {
     std::fs::write(dta.path("taken"), "mine").unwrap();
     dta.answer(1, &request, &dta.path("taken")).failed(6);
     assert_eq!(std::fs::read(dta.path("taken")).unwrap(), b"mine");
-    dta.operator(&["session", "request", "--out", &dta.arg("taken")])
+    let out = dta.arg("taken");
+    dta.operator(&format!("session request --out {out:?}"))
         .failed(6);
-    let text = dta.operator(&["session", "request"]).ok();
+    let text = dta.operator("session request").ok();
     assert_eq!(text, std::fs::read_to_string(&request).unwrap());
     let (_sentences, block) = text.split_once("\n\n").unwrap();
     assert!(block.lines().all(|line| line.len() <= 64), "{text}");
-    let answer = dta.dta(&[
-        "unlock",
-        "--remote",
-        &request.display().to_string(),
-        "--share",
-        &dta.share(1).display().to_string(),
-        "--holder-key",
-        &dta.holder_key(1).display().to_string(),
-        "--passphrase-file",
-        &dta.arg("passphrase"),
-    ]);
+    let share = dta.share(1);
+    let holder_key = dta.holder_key(1);
+    let passphrase_file = dta.arg("passphrase");
+    let answer = dta.dta(&format!(
+        "unlock --remote {request:?} --share {share:?} --holder-key {holder_key:?} \
+         --passphrase-file {passphrase_file:?}"
+    ));
     let answer = answer.ok();
     assert!(answer.starts_with("-----BEGIN DTA SESSION ANSWER-----\n"));
     write_private(&dta.path("answer.txt"), &answer);
-    let said = dta.operator(&["session", "submit", &dta.arg("answer.txt"), "--json"]);
+    let said = dta.operator(&format!(
+        "session submit {:?} --json",
+        dta.arg("answer.txt")
+    ));
     let said: Value = serde_json::from_str(&said.ok()).unwrap();
     assert_eq!(said["status"]["state"], "unlocked");
 }
@@ -169,7 +164,7 @@ fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
         assert!(refused.contains(said), "{refused}");
     }
     dta.answer(1, &request, &dta.path("answer.txt")).ok();
-    let refused = dta.operator(&["session", "submit", &request.display().to_string()]);
+    let refused = dta.operator(&format!("session submit {request:?}"));
     assert!(
         refused
             .failed(4)
@@ -177,10 +172,10 @@ fn text_that_was_mangled_on_its_way_is_noticed_and_said() {
     );
     let answer = std::fs::read_to_string(dta.path("answer.txt")).unwrap();
     std::fs::write(dta.path("bad.txt"), answer.replacen('A', "", 1)).unwrap();
-    dta.operator(&["session", "submit", &dta.arg("bad.txt")])
+    dta.operator(&format!("session submit {:?}", dta.arg("bad.txt")))
         .failed(4);
     assert_eq!(dta.status()["accepted"], json!([]));
-    dta.operator(&["session", "submit", &dta.arg("answer.txt")])
+    dta.operator(&format!("session submit {:?}", dta.arg("answer.txt")))
         .ok();
 }
 
@@ -199,17 +194,13 @@ fn a_made_up_d_ta_is_refused_and_the_reason_said() {
 
     // The same happens over its socket, and its owner learns nothing.
     let socket = made_up.arg("operator.sock");
-    let said = dta.dta(&[
-        "unlock",
-        "--share",
-        &dta.share(1).display().to_string(),
-        "--holder-key",
-        &dta.holder_key(1).display().to_string(),
-        "--passphrase-file",
-        &dta.arg("passphrase"),
-        "--socket",
-        &socket,
-    ]);
+    let share = dta.share(1);
+    let holder_key = dta.holder_key(1);
+    let passphrase_file = dta.arg("passphrase");
+    let said = dta.dta(&format!(
+        "unlock --share {share:?} --holder-key {holder_key:?} \
+         --passphrase-file {passphrase_file:?} --socket {socket:?}"
+    ));
     assert!(said.failed(4).contains("other-set"));
     assert_eq!(made_up.status()["accepted"], json!([]));
 
@@ -299,22 +290,20 @@ fn a_rolled_back_manifest_is_refused_and_the_epochs_said() {
 fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
     let mut dta = Dta::found("hold", 2, 3);
     dta.start();
-    dta.operator(&["session", "show"]).failed(4);
-    dta.operator(&["session", "close"]).failed(4);
-    let opened = dta
-        .operator(&["session", "open", "--minutes", "90", "--json"])
-        .ok();
+    dta.operator("session show").failed(4);
+    dta.operator("session close").failed(4);
+    let opened = dta.operator("session open --minutes 90 --json").ok();
     let opened: Value = serde_json::from_str(&opened).unwrap();
     let left = dta.status()["session"]["left"].as_u64().unwrap();
     assert!((5_390..=5_400).contains(&left), "{left}");
     dta.enter_share(1, &dta.share(1)).ok();
-    let said = dta.operator(&["session", "open"]).failed(6);
+    let said = dta.operator("session open").failed(6);
     assert!(said.contains("an unlock session is already open"), "{said}");
     assert_eq!(dta.status()["session"]["id"], opened["session"]["session"]);
     assert_eq!(dta.status()["accepted"].as_array().unwrap().len(), 1);
-    dta.operator(&["session", "request", "--out", &dta.arg("old.txt")])
-        .ok();
-    let said = dta.operator(&["session", "close"]).ok();
+    let out = dta.arg("old.txt");
+    dta.operator(&format!("session request --out {out:?}")).ok();
+    let said = dta.operator("session close").ok();
     assert_eq!(said, "closed: the session's shares were wiped\n");
     assert_eq!(dta.status()["state"], "sealed");
     assert_eq!(
@@ -328,13 +317,13 @@ fn nobody_replaces_a_session_and_only_the_operators_word_ends_it() {
     // An answer to a closed session is useless in the next one.
     dta.answer(2, &dta.path("old.txt"), &dta.path("old-answer.txt"))
         .ok();
-    dta.operator(&["session", "open"]).ok();
-    let said = dta.operator(&["session", "submit", &dta.arg("old-answer.txt")]);
+    dta.operator("session open").ok();
+    let said = dta.operator(&format!("session submit {:?}", dta.arg("old-answer.txt")));
     assert!(
         said.failed(4)
             .contains("this answer is not for the open session")
     );
-    let said = dta.operator(&["session", "open", "--minutes", "0"]);
+    let said = dta.operator("session open --minutes 0");
     assert_eq!(said.code, 2, "{said:?}");
 }
 
@@ -353,7 +342,7 @@ fn strangers_cannot_fill_poison_or_silence_a_session() {
         let mut junk = good.clone();
         junk.ciphertext[usize::from(number)] ^= 1;
         write_private(&dta.path("junk.txt"), &junk.to_armour());
-        let said = dta.operator(&["session", "submit", &dta.arg("junk.txt")]);
+        let said = dta.operator(&format!("session submit {:?}", dta.arg("junk.txt")));
         assert!(
             said.failed(4)
                 .contains("not signed by a holder of this set")
@@ -366,13 +355,13 @@ fn strangers_cannot_fill_poison_or_silence_a_session() {
     let mut huge = good.clone();
     huge.ciphertext = vec![7; 20_000];
     write_private(&dta.path("huge.txt"), &huge.to_armour());
-    let said = dta.operator(&["session", "submit", &dta.arg("huge.txt")]);
+    let said = dta.operator(&format!("session submit {:?}", dta.arg("huge.txt")));
     assert!(said.failed(4).contains("the limit is 16384"));
     assert_eq!(dta.audit_entries().len(), entries, "junk is not logged");
     let warned = dta.authority_log().matches("refused an answer").count();
     assert!(warned <= 7, "{warned} lines for 40 refusals");
     assert_eq!(dta.status()["accepted"].as_array().unwrap().len(), 1);
-    let said = dta.operator(&["session", "submit", &dta.arg("answer.txt")]);
+    let said = dta.operator(&format!("session submit {:?}", dta.arg("answer.txt")));
     assert!(said.ok().ends_with("unlocked\n"));
 }
 
@@ -442,7 +431,7 @@ fn whoever_waits_is_told_when_the_session_ends_without_unlocking() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    dta.operator(&["session", "close"]).ok();
+    dta.operator("session close").ok();
     let ran = Ran::from(watching.wait_with_output().unwrap());
     // Whether it arrived before or after the close, there is nothing to wait for.
     assert!([3, 4].contains(&ran.code), "{ran:?}");
@@ -483,10 +472,10 @@ fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
         ]
     );
     // The late answer finds no session, and the next session refuses it as belonging to another.
-    dta.operator(&["session", "submit", &dta.arg("late.txt")])
+    dta.operator(&format!("session submit {:?}", dta.arg("late.txt")))
         .failed(4);
-    dta.operator(&["session", "open"]).ok();
-    let said = dta.operator(&["session", "submit", &dta.arg("late.txt")]);
+    dta.operator("session open").ok();
+    let said = dta.operator(&format!("session submit {:?}", dta.arg("late.txt")));
     assert!(
         said.failed(4)
             .contains("this answer is not for the open session")
@@ -500,7 +489,7 @@ fn a_session_that_expires_wipes_what_was_pending_and_the_log_says_so() {
 fn a_clock_set_back_prolongs_no_session() {
     let mut dta = Dta::found("back", 2, 3);
     let clock = start_with_a_clock(&mut dta, Monotonic::Stays);
-    let opened = dta.operator(&["session", "open", "--minutes", "1"]).ok();
+    let opened = dta.operator("session open --minutes 1").ok();
     assert!(opened.contains("until"), "{opened}");
     let before = dta.status()["session"].clone();
     clock.set(-3600);

@@ -1,23 +1,23 @@
 //! Every script that `dta ceremony script` prints, for one D-TA with all three sets.
 
-use crate::ceremonies::three_sets::{found, here, planned};
+use crate::ceremonies::ceremony_flow::here;
+use crate::ceremonies::three_sets::{found, planned};
 use crate::common::Dta;
 use crate::common::golden::golden;
 
 /// What `dta ceremony script` prints.
-fn script(dta: &Dta, arguments: &[&str]) -> String {
-    here(dta, &[&["ceremony", "script"][..], arguments].concat()).ok()
+fn script(dta: &Dta, arguments: &str) -> String {
+    here(dta, &format!("ceremony script {arguments}")).ok()
 }
 
 /// The same, for a script about an existing D-TA.
-fn script_of(dta: &Dta, arguments: &[&str]) -> String {
-    let manifest = ["--manifest", "out/manifest.json"];
-    script(dta, &[arguments, &manifest].concat())
+fn script_of(dta: &Dta, arguments: &str) -> String {
+    script(dta, &format!("{arguments} --manifest out/manifest.json"))
 }
 
 /// Writes the follow-up plans: a reshare or recovery, and adding an HSM.
 fn write_plans(dta: &Dta) {
-    let restore = script_of(dta, &["--for", "restore"]);
+    let restore = script_of(dta, "--for restore");
     let mut lines = restore
         .lines()
         .skip_while(|line| *line != "manifest sha256");
@@ -46,38 +46,29 @@ fn write_plans(dta: &Dta) {
 #[test]
 fn every_script_is_the_golden_one_and_fits_eighty_columns() {
     let dta = planned("three");
-    let founding = script(&dta, &["plan.toml"]);
+    let founding = script(&dta, "plan.toml");
     found(&dta).ok();
     write_plans(&dta);
     let scripts = [
         ("founding.txt", founding),
-        ("reshare.txt", script_of(&dta, &["reshare.toml"])),
-        (
-            "recover.txt",
-            script_of(&dta, &["recover.toml", "--for", "recover"]),
-        ),
-        ("restore.txt", script_of(&dta, &["--for", "restore"])),
-        ("drill.txt", script_of(&dta, &["--for", "drill"])),
-        (
-            "domain-drill.txt",
-            script_of(&dta, &["--for", "domain-drill"]),
-        ),
+        ("reshare.txt", script_of(&dta, "reshare.toml")),
+        ("recover.txt", script_of(&dta, "recover.toml --for recover")),
+        ("restore.txt", script_of(&dta, "--for restore")),
+        ("drill.txt", script_of(&dta, "--for drill")),
+        ("domain-drill.txt", script_of(&dta, "--for domain-drill")),
         (
             "reset-pin.txt",
-            script_of(&dta, &["plan.toml", "--for", "reset-pin"]),
+            script_of(&dta, "plan.toml --for reset-pin"),
         ),
-        (
-            "renew.txt",
-            script_of(&dta, &["plan.toml", "--for", "renew"]),
-        ),
-        ("hsm-add.txt", script_of(&dta, &["add.toml"])),
+        ("renew.txt", script_of(&dta, "plan.toml --for renew")),
+        ("hsm-add.txt", script_of(&dta, "add.toml")),
     ];
     for (name, text) in &scripts {
         let long: Vec<_> = text.lines().filter(|l| l.chars().count() > 80).collect();
         assert!(long.is_empty(), "{name}: {long:#?}");
         golden(&format!("script/{name}"), text);
     }
-    let html = script_of(&dta, &["plan.toml", "--for", "reset-pin", "--html"]);
+    let html = script_of(&dta, "plan.toml --for reset-pin --html");
     // The words of the plan's hash differ each time, so find them in the text by their lines.
     let (head, rest) = html.split_once("<p class=\"hash\">").unwrap();
     let (_, rest) = rest.split_once("</p>").unwrap();

@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use crate::common::arguments::{IntoArguments, to_line};
 use crate::common::process::{Ran, run};
 use crate::common::{Dta, write_private};
 use crate::reshares::reshare_room::Reshare;
@@ -53,21 +54,14 @@ fn text(path: &Path) -> String {
 }
 
 /// A holder's command with their own key.
-fn as_holder(dta: &Dta, number: u8, words: &[&str], arguments: &[String]) -> Ran {
-    let mut all: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-    all.extend([
-        "--holder-key".to_owned(),
-        text(&dta.holder_key(number)),
-        "--passphrase-file".to_owned(),
-        dta.arg("passphrase"),
-    ]);
-    all.extend(arguments.iter().cloned());
-    dta.dta(&all)
+fn as_holder(dta: &Dta, number: u8, words: impl IntoArguments, arguments: &[String]) -> Ran {
+    let key = dta.key_flags([number]);
+    dta.dta(&format!("{} {key} {}", to_line(words), to_line(arguments)))
 }
 
 fn unlock(dta: &Dta, number: u8, arguments: &[String]) -> Ran {
     let socket = ["--socket".to_owned(), dta.arg("operator.sock")];
-    as_holder(dta, number, &["unlock"], &[arguments, &socket].concat())
+    as_holder(dta, number, "unlock", &[arguments, &socket].concat())
 }
 
 fn flags(pairs: &[(&str, String)]) -> Vec<String> {
@@ -99,7 +93,13 @@ fn a_duplicate_set_has_pins_of_its_own_and_counts_once() {
     let first = share(&dta, 1, 1);
     let second = share(&dta, 1, 2);
     let inspect = |path: &Path| {
-        let said = as_holder(&dta, 1, &["holder", "inspect", &text(path), "--json"], &[]).ok();
+        let said = as_holder(
+            &dta,
+            1,
+            &format!("holder inspect {:?} --json", text(path)),
+            &[],
+        )
+        .ok();
         serde_json::from_str::<serde_json::Value>(&said).unwrap()
     };
     let one = inspect(&first);
@@ -147,11 +147,13 @@ fn a_pin_for_a_copy_that_the_plan_does_not_have_is_refused() {
 #[test]
 fn a_share_can_be_seen_from_outside_without_its_key() {
     let dta = Dta::found("outside", 1, 1);
-    let said = dta.dta(&["holder", "inspect", &text(&dta.share(1))]).ok();
+    let said = dta
+        .dta(&format!("holder inspect {:?}", text(&dta.share(1))))
+        .ok();
     assert!(said.contains("nothing was opened"), "{said}");
     assert!(said.contains("index     1\ncopy      1"), "{said}");
     let said = dta
-        .dta(&["holder", "inspect", &dta.arg("plan.toml")])
+        .dta(&format!("holder inspect {:?}", dta.arg("plan.toml")))
         .failed(4);
     assert!(said.contains("not a .holder.pub file"), "{said}");
 }
@@ -172,12 +174,12 @@ fn a_share_on_paper_unlocks_and_a_mangled_word_is_named() {
         ("--dir", text(page.parent().unwrap())),
     ]);
     // Nothing is typed or scanned, and a page that was not read back does not count as a copy.
-    let said = as_holder(&dta, 1, &["holder", "duplicate"], &duplicate).failed(4);
+    let said = as_holder(&dta, 1, "holder duplicate", &duplicate).failed(4);
     assert!(said.contains("line 1 is missing"), "{said}");
     assert!(!page.exists());
     let read_back = |from: &Path| {
         let scanned = [&duplicate[..], &flags(&[("--paper-readback", text(from))])].concat();
-        as_holder(&dta, 1, &["holder", "duplicate"], &scanned)
+        as_holder(&dta, 1, "holder duplicate", &scanned)
     };
     let said = read_back(&page).failed(2);
     assert!(said.contains("is the page itself, not a scan"), "{said}");
@@ -207,7 +209,7 @@ fn a_share_on_paper_unlocks_and_a_mangled_word_is_named() {
     let said = unlock(&dta, 2, &flags(&[("--paper", text(&page))])).failed(4);
     assert!(said.contains("wrong-holder"), "{said}");
     let said = dta
-        .dta(&["holder", "inspect", "--paper", &text(&page)])
+        .dta(&format!("holder inspect --paper {:?}", text(&page)))
         .ok();
     assert!(
         said.contains("a share on paper, sealed to the holder's key"),
@@ -340,16 +342,14 @@ fn a_new_share_is_taken_on_paper_and_a_page_that_reads_wrong_confirms_nothing() 
     std::fs::remove_file(&scan).unwrap();
 
     scanned(|page| page).ok();
-    dta.operator(&["lock"]).ok();
-    let said = dta.operator(&[
-        "unlock",
-        "--paper",
-        &text(&scan),
-        "--holder-key",
-        &text(&plan.key(2)),
-        "--passphrase-file",
-        &dta.arg("passphrase"),
-    ]);
+    dta.operator("lock").ok();
+    let paper = text(&scan);
+    let holder_key = text(&plan.key(2));
+    let passphrase_file = dta.arg("passphrase");
+    let said = dta.operator(&format!(
+        "unlock --paper {paper:?} --holder-key {holder_key:?} \
+         --passphrase-file {passphrase_file:?}"
+    ));
     said.ok();
     assert_eq!(dta.status()["state"], "unlocked");
 }

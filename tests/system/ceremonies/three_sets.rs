@@ -1,10 +1,10 @@
 //! A founding with all three sets, as people see it.
 
-use std::process::{Command, Stdio};
-
+use crate::ceremonies::ceremony_flow::here;
 use crate::common::Dta;
+use crate::common::arguments::IntoArguments;
 use crate::common::golden::golden;
-use crate::common::process::{Ran, dta};
+use crate::common::process::Ran;
 
 /// Everyone except the three holders of the unlock set.
 const FURTHER: [(&str, &str); 5] = [
@@ -15,40 +15,21 @@ const FURTHER: [(&str, &str); 5] = [
     ("domain", "hans"),
 ];
 
-/// Runs `dta` in the D-TA's own directory, where relative paths look the same on every machine.
-pub fn here(dta_: &Dta, arguments: &[&str]) -> Ran {
-    let (name, value) = dta_.hsm.environment();
-    Command::new(dta())
-        .args(arguments)
-        .current_dir(dta_.path("."))
-        .env(name, value)
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
-        .into()
-}
-
 /// A D-TA before its ceremony, with keys and a plan for all three sets.
 pub fn planned(name: &str) -> Dta {
     let dta = Dta::before_the_ceremony(name, 2, 3);
     let config = dta.hsm.config_path().display().to_string();
-    let mut arguments: Vec<String> = [
-        "ceremony",
-        "plan",
-        "--authority",
-        name,
-        "--hsm-config",
-        &config,
-    ]
-    .map(String::from)
-    .into();
-    arguments.extend(["--m", "2", "--admin-m", "2", "--domain-m", "2"].map(String::from));
+    let line = format!(
+        "ceremony plan --authority {name:?} --hsm-config {config:?} --m 2 --admin-m 2 \
+         --domain-m 2"
+    );
+    let mut arguments = line.into_arguments();
     for number in 1..=3 {
         let public = dta.holder_key(number).with_extension("holder.pub");
         arguments.extend(["--holder-pub".to_owned(), public.display().to_string()]);
     }
     for (set, holder) in FURTHER {
-        let new = ["holder", "new", holder, "--passphrase-file", "passphrase"];
+        let new = format!("holder new {holder:?} --passphrase-file passphrase");
         here(&dta, &new).ok();
         arguments.extend([format!("--{set}-pub"), format!("{holder}.holder.pub")]);
     }
@@ -99,38 +80,30 @@ fn the_screens_of_a_founding_with_three_sets_are_the_golden_ones() {
     };
     shown(
         "ceremony check plan.toml",
-        here(&dta, &["ceremony", "check", "plan.toml"]),
+        here(&dta, "ceremony check plan.toml"),
     );
     shown(
         "ceremony run plan.toml --state-dir state --hsm-config hsm.toml --so-pin-file so-pin --out out",
         found(&dta),
     );
-    let verify = ["ceremony", "verify", "--transcript", "out/transcript.json"];
-    let papers = [
-        "--manifest",
-        "out/manifest.json",
-        "--plan",
-        "plan.toml",
-        "--vkey",
-    ];
     shown(
         "ceremony verify --transcript out/transcript.json --manifest out/manifest.json --plan plan.toml --vkey out/authority.vkey",
         here(
             &dta,
-            &[&verify[..], &papers, &["out/authority.vkey"]].concat(),
+            "ceremony verify --transcript out/transcript.json --manifest out/manifest.json \
+             --plan plan.toml --vkey out/authority.vkey",
         ),
     );
     let share = domain_share(&dta, 2);
-    let inspect = ["holder", "inspect", &share, "--holder-key", "gina.holder"];
-    let with = [
-        "--passphrase-file",
-        "passphrase",
-        "--manifest",
-        "out/manifest.json",
-    ];
     shown(
         "holder inspect SHARE --holder-key gina.holder --manifest out/manifest.json",
-        here(&dta, &[&inspect[..], &with].concat()),
+        here(
+            &dta,
+            &format!(
+                "holder inspect {share:?} --holder-key gina.holder --passphrase-file passphrase \
+                 --manifest out/manifest.json"
+            ),
+        ),
     );
     golden("init-three-sets.txt", &said);
 }

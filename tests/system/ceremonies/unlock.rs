@@ -14,7 +14,7 @@ fn fewer_than_m_shares_leave_it_sealed_and_say_how_many_are_missing() {
     assert_eq!(status["state"], "unlocking");
     assert_eq!(status["accepted"][0]["holder"], dta.holder(1));
     assert_eq!(status["accepted"][1]["holder"], dta.holder(4));
-    assert_eq!(dta.operator(&["status"]).code, 3);
+    assert_eq!(dta.operator("status").code, 3);
 }
 
 #[test]
@@ -38,16 +38,14 @@ fn a_share_of_another_d_ta_is_refused_and_named() {
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
     // The foreign holder also brings their own key, but is not a holder here.
+    let share = foreign.share(2);
+    let holder_key = foreign.holder_key(2);
+    let passphrase_file = dta.arg("passphrase");
     let said = dta
-        .operator(&[
-            "unlock",
-            "--share",
-            &foreign.share(2).display().to_string(),
-            "--holder-key",
-            &foreign.holder_key(2).display().to_string(),
-            "--passphrase-file",
-            &dta.arg("passphrase"),
-        ])
+        .operator(&format!(
+            "unlock --share {share:?} --holder-key {holder_key:?} \
+             --passphrase-file {passphrase_file:?}"
+        ))
         .failed(4);
     assert!(said.contains("other-set"), "{said}");
     assert_eq!(dta.status()["accepted"].as_array().unwrap().len(), 1);
@@ -96,15 +94,13 @@ fn a_wrong_passphrase_is_said_and_the_share_is_unharmed() {
     let mut dta = Dta::found("pass", 2, 3);
     dta.start();
     std::fs::write(dta.path("wrong"), "not the passphrase at all").unwrap();
-    let arguments = [
-        "unlock",
-        "--share",
-        &dta.share(1).display().to_string(),
-        "--holder-key",
-        &dta.holder_key(1).display().to_string(),
-        "--passphrase-file",
-        &dta.arg("wrong"),
-    ];
+    let share = dta.share(1);
+    let holder_key = dta.holder_key(1);
+    let passphrase_file = dta.arg("wrong");
+    let arguments = format!(
+        "unlock --share {share:?} --holder-key {holder_key:?} \
+         --passphrase-file {passphrase_file:?}"
+    );
     let said = dta.operator(&arguments).failed(4);
     assert!(said.contains("passphrase"), "{said}");
     dta.unlock(&[1, 2]);
@@ -113,7 +109,7 @@ fn a_wrong_passphrase_is_said_and_the_share_is_unharmed() {
 #[test]
 fn one_of_one_is_allowed_and_said_to_be_no_split() {
     let dta = Dta::before_the_ceremony("solo", 1, 1);
-    let checked = dta.dta(&["ceremony", "check", &dta.arg("plan.toml")]);
+    let checked = dta.dta(&format!("ceremony check {:?}", dta.arg("plan.toml")));
     assert_eq!(checked.code, 0, "{checked:?}");
     let said = format!("{}{}", checked.stdout, checked.stderr);
     assert!(said.contains("not split"), "{said}");
@@ -129,11 +125,11 @@ mod smoke {
     #[test]
     fn lock_wipes_and_unlocking_again_works() {
         let dta = Dta::unlocked("again");
-        dta.operator(&["lock"]).ok();
+        dta.operator("lock").ok();
         assert_eq!(dta.status()["state"], "sealed");
-        assert_eq!(dta.operator(&["status"]).code, 3);
+        assert_eq!(dta.operator("status").code, 3);
         dta.unlock(&[2, 3]);
-        assert_eq!(dta.operator(&["status"]).code, 0);
+        assert_eq!(dta.operator("status").code, 0);
     }
 }
 
@@ -146,9 +142,10 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
         let key = dta.holder_key(1);
         let share = share.display().to_string();
         let key = key.display().to_string();
-        let unlock = ["unlock", "--share", &share, "--holder-key", &key, "--json"];
-        let passphrase = ["--passphrase-file", &dta.arg("passphrase")];
-        let ran = dta.operator(&[&unlock[..], &passphrase].concat());
+        let passphrase = format!("--passphrase-file {:?}", dta.arg("passphrase"));
+        let ran = dta.operator(&format!(
+            "unlock --share {share:?} --holder-key {key:?} --json {passphrase}"
+        ));
         assert_eq!(ran.code, 0, "{ran:?}");
         let said: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
         (said["asked"].clone(), ran.stderr)
@@ -198,7 +195,7 @@ fn another_configuration_than_the_holder_was_shown_last_is_said_and_needs_a_word
         screen.contains("has changed since your last answer"),
         "{screen}"
     );
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     let (said, _) = asked(&dta);
     assert_eq!(said["reported_before"], serde_json::Value::Null, "{said}");
 }

@@ -59,8 +59,8 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
         acme.sh("rm -f seen/*.checkpoint").ok();
     }
     assert_eq!(dta.audit_entries().len(), entries);
-    acme.request(&["log"]).failed(4);
-    acme.request(&["key"]).failed(4);
+    acme.request("log").failed(4);
+    acme.request("key").failed(4);
     verify_against(&dta, &acme.arg("seen")).failed(4);
     verify_against(&dta, "shown.all").failed(4);
     // The holder has accepted the new log.
@@ -70,15 +70,14 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
 
     let fork = fs::read_to_string(acme.evidence(&dta).join("fork")).unwrap();
     says(
-        acme.request(&["accept-log", "--dta", "east", "--yes"])
-            .failed(4),
+        acme.request("accept-log --dta east --yes").failed(4),
         "gives no reason",
     );
-    acme.request(&["accept-log", "--dta", "east", "--yes", "--without-reason"])
+    acme.request("accept-log --dta east --yes --without-reason")
         .ok();
     acme.fetch().ok();
-    assert_eq!(acme.statement(&[]).0, 0);
-    let behind = acme.request(&["log", "--seen-dir", &acme.arg("before")]);
+    assert_eq!(acme.statement("").0, 0);
+    let behind = acme.request(&format!("log --seen-dir {:?}", acme.arg("before")));
     says(&behind.stderr, "was not accepted there");
     behind.ok();
     acme.fetch().ok();
@@ -88,7 +87,7 @@ fn a_longer_fork_is_refused_before_anything_is_asked_and_its_evidence_is_kept_fo
     // After a recovery no pinned key has signed the saved checkpoint. That must not stop a second acceptance.
     acme.sh("sed -i '2s/$/0/' seen/*.checkpoint").ok();
     says(acme.fetch().stderr, "does not contain a checkpoint");
-    acme.request(&["accept-log", "--dta", "east", "--yes", "--without-reason"])
+    acme.request("accept-log --dta east --yes --without-reason")
         .ok();
     let said = verify_against(&dta, &acme.arg("seen")).ok();
     says(said, "FORK: the D-TA signed");
@@ -214,25 +213,25 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
     let (dta, acme) = site();
     acme.is_robbed_at(&dta);
     let keyid = acme.key.verifying_key().keyid();
-    let (code, undeclared) = acme.statement(&[]);
+    let (code, undeclared) = acme.statement("");
     assert_eq!(
         (code, &undeclared["cannot_tell"]),
         (0, &json!({ &keyid: 1 }))
     );
     says(
-        acme.request(&["log", "--declare", "acme"]).failed(2),
+        acme.request("log --declare acme").failed(2),
         "is not a key id",
     );
     let undeclared = format!("the signing key {keyid} is not declared");
     says(
-        acme.request(&["log"]).stderr,
+        acme.request("log").stderr,
         &format!("warning: {undeclared}"),
     );
     says(
-        acme.request(&["log", "--require-declared"]).failed(1),
+        acme.request("log --require-declared").failed(1),
         &undeclared,
     );
-    let declared = acme.request(&["log", "--declare", "--require-declared"]);
+    let declared = acme.request("log --declare --require-declared");
     assert!(!declared.stderr.contains("warning"), "{declared:?}");
     declared.ok();
 
@@ -244,13 +243,13 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
 
     let lost = new_identity();
     acme.fetch().ok();
-    acme.request(&["server-share"]).ok();
-    acme.request(&["time-permit", "--identity", &lost, "--days", "2"])
+    acme.request("server-share").ok();
+    acme.request(&format!("time-permit --identity {lost:?} --days 2"))
         .ok();
-    acme.request(&["revoke", "--identity", &lost]).ok();
+    acme.request(&format!("revoke --identity {lost:?}")).ok();
     acme.lift_rate(&dta);
     dta.sign_all();
-    let (code, own) = acme.statement(&[]);
+    let (code, own) = acme.statement("");
     let days = own["days"].as_object().unwrap().values();
     assert_eq!((code, &own["accounted"]), (0, &json!(3)));
     assert_eq!(
@@ -266,28 +265,29 @@ fn a_request_without_a_note_is_an_alarm_once_its_key_is_declared_and_until_it_is
     .ok();
     dta.sign_all();
     for _ in 0..2 {
-        let alarm = acme.request(&["log"]);
+        let alarm = acme.request("log");
         says(&alarm.stdout, &format!("the server share under {keyid}"));
         says(alarm.failed(4), "revoke that key");
     }
-    acme.request(&["log", "--seen-dir", &acme.arg("elsewhere/typo")])
+    let seen_dir = acme.arg("elsewhere/typo");
+    acme.request(&format!("log --seen-dir {seen_dir:?}"))
         .failed(2);
-    acme.request(&["log", "--seen-dir", &acme.arg("elsewhere/seen")])
-        .ok();
+    let seen_dir = acme.arg("elsewhere/seen");
+    acme.request(&format!("log --seen-dir {seen_dir:?}")).ok();
 
     acme.is_robbed_at(&dta);
     // An acknowledgement covers only what was shown.
-    acme.request(&["log", "--acknowledge"]).failed(4);
+    acme.request("log --acknowledge").failed(4);
     // An alarm outranks a lost declaration.
     let lost = "mv seen/declared-keys .; trap 'mv declared-keys seen' EXIT; dta request log --require-declared";
     says(acme.sh(lost).failed(4), "is not declared");
     dta.sh("dta lock").ok();
-    says(acme.request(&["log"]).failed(4), "cannot be read");
+    says(acme.request("log").failed(4), "cannot be read");
     dta.unlock(&[1]);
-    acme.request(&["log", "--acknowledge"]).ok();
-    acme.request(&["log"]).ok();
+    acme.request("log --acknowledge").ok();
+    acme.request("log").ok();
     assert_eq!(
-        acme.statement(&["--since", "2020-01-01"]).1["unknown"]
+        acme.statement("--since 2020-01-01").1["unknown"]
             .as_array()
             .unwrap()
             .len(),
@@ -342,7 +342,7 @@ fn a_read_only_directory_stops_no_revocation_and_the_check_says_so() {
         "warning: a rollback of a D-TA may go unnoticed",
     );
     revoked.ok();
-    says(acme.request(&["revocations"]).ok(), &lost);
+    says(acme.request("revocations").ok(), &lost);
 
     dta.sign_all();
     let unsaved = run("dta request log").failed(1);
@@ -378,7 +378,7 @@ fn a_log_is_accepted_in_the_same_second_as_an_earlier_one() {
     .ok();
     acme.sh("sed -i '2s/$/0/' seen/*.checkpoint").ok();
 
-    acme.request(&["accept-log", "--dta", "east", "--yes", "--without-reason"])
+    acme.request("accept-log --dta east --yes --without-reason")
         .ok();
     acme.fetch().ok();
 }
@@ -386,7 +386,7 @@ fn a_log_is_accepted_in_the_same_second_as_an_earlier_one() {
 #[test]
 fn a_full_disk_silences_no_alarm() {
     let (dta, acme) = site();
-    acme.request(&["log", "--declare"]).ok();
+    acme.request("log --declare").ok();
     acme.is_robbed_at(&dta);
     // Another machine has seen a later checkpoint, for which there is no room either.
     dta.sign_all();
@@ -397,13 +397,13 @@ fn a_full_disk_silences_no_alarm() {
         says(&alarm, "No space left");
         says(alarm, "revoke that key");
     }
-    acme.request(&["log"]).failed(4);
+    acme.request("log").failed(4);
 }
 
 #[test]
 fn a_full_disk_hides_no_longer_fork() {
     let (mut dta, acme) = site();
-    acme.request(&["log", "--declare"]).ok();
+    acme.request("log --declare").ok();
     dta.snapshot();
     dta.unlock(&[1]);
     dta.sign_all();
@@ -436,7 +436,7 @@ fn a_full_disk_hides_no_longer_fork() {
             says(refused, "the proof is not saved yet");
         }
     }
-    acme.request(&["log"]).ok();
+    acme.request("log").ok();
 }
 
 #[test]
@@ -472,7 +472,7 @@ fn a_running_client_keeps_in_memory_what_a_full_disk_cannot_take() {
     disk.make_room();
     assert!(fetch().unwrap_err().is_a_contradiction());
     assert!(fork.exists());
-    acme.request(&["accept-log", "--dta", "east", "--yes", "--without-reason"])
+    acme.request("accept-log --dta east --yes --without-reason")
         .ok();
     fetch().unwrap();
     assert_eq!(runtime.block_on(client.prove_log("east")).unwrap(), None);
@@ -493,7 +493,7 @@ fn a_running_client_keeps_in_memory_what_a_full_disk_cannot_take() {
 #[test]
 fn a_page_that_cannot_be_read_silences_no_alarm_of_an_earlier_page() {
     let (mut dta, acme) = site();
-    acme.request(&["log", "--declare"]).ok();
+    acme.request("log --declare").ok();
     acme.is_robbed_at(&dta);
     dta.authority = None;
     let mut entry = dta.last_event(&["client-share"]);
@@ -512,12 +512,12 @@ fn a_page_that_cannot_be_read_silences_no_alarm_of_an_earlier_page() {
             *reply.status_mut() = hyper::StatusCode::BAD_GATEWAY;
         }
     })));
-    let alarm = acme.request(&["log"]);
+    let alarm = acme.request("log");
     says(&alarm.stderr, "the log of east is read only up to entry");
     says(alarm.failed(4), "revoke that key");
 
     proxy.begin(Mischief::Listen);
-    let (code, statement) = acme.statement(&[]);
+    let (code, statement) = acme.statement("");
     let listed = statement["unknown"].as_array().unwrap().len() as u64;
     assert_eq!(
         (code, statement["unlisted"].as_u64()),
@@ -566,11 +566,11 @@ fn old_notes_stay_until_a_d_ta_has_confirmed_the_clock() {
         "sed -i.right -E '/^url/s|:[0-9]+|:{closed}|' customer.toml"
     ))
     .ok();
-    assert_eq!(acme.statement(&[]).0, 1);
+    assert_eq!(acme.statement("").0, 1);
     acme.sh("test -e seen/notes/dta-old.1 && mv customer.toml.right customer.toml")
         .ok();
 
-    assert_eq!(acme.statement(&[]).0, 0);
+    assert_eq!(acme.statement("").0, 0);
     acme.sh("test ! -e seen/notes/dta-old.1").ok();
 }
 
@@ -582,24 +582,24 @@ fn no_request_waits_for_a_proof_or_a_note_that_cannot_be_had() {
     acme.fetch().ok();
     dta.sign_all();
     dta.sh("cp -a state/audit/tile whole; for tile in state/audit/tile/0/*/*; do head -c 32 /dev/zero | dd of=$tile conv=notrunc; done").ok();
-    let (code, statement) = acme.statement(&[]);
+    let (code, statement) = acme.statement("");
     assert_eq!((code, statement), (1, Value::Null));
-    assert!(!acme.request(&["key"]).ok().contains("WARNING"));
+    assert!(!acme.request("key").ok().contains("WARNING"));
     let unproved = acme.evidence(&dta).join("unproved").display().to_string();
     acme.sh(&format!(
         "test -e {unproved}; touch -d '2 hours ago' {unproved}"
     ))
     .ok();
-    says(acme.request(&["key"]).ok(), "WARNING");
+    says(acme.request("key").ok(), "WARNING");
 
     acme.sh("mv seen/notes notes; touch seen/notes").ok();
-    let revoked = acme.request(&["revoke", "--identity", &new_identity()]);
+    let revoked = acme.request(&format!("revoke --identity {:?}", new_identity()));
     says(&revoked.stderr, "this request is not noted");
     revoked.ok();
     acme.sh("rm seen/notes; mv notes seen").ok();
     // The writer has derived a wider tile since.
     dta.sign_all();
-    let (code, statement) = acme.statement(&[]);
+    let (code, statement) = acme.statement("");
     assert_eq!((code, &statement["unproved"]), (0, &Value::Null));
     assert!(!acme.evidence(&dta).join("unproved").exists());
 }
@@ -607,13 +607,13 @@ fn no_request_waits_for_a_proof_or_a_note_that_cannot_be_had() {
 #[test]
 fn an_archived_shard_is_a_gap_in_the_statement_and_none_in_the_proofs() {
     let (mut dta, acme) = site();
-    acme.request(&["log", "--declare"]).ok();
+    acme.request("log --declare").ok();
     acme.is_robbed_at(&dta);
     dta.close_a_shard();
     dta.archive();
     acme.fetch().ok();
     dta.sign_all();
-    let (code, statement) = acme.statement(&[]);
+    let (code, statement) = acme.statement("");
     assert_eq!(
         (code, &statement["accounted"], &statement["unproved"]),
         (0, &json!(1), &Value::Null)

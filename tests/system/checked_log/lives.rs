@@ -112,7 +112,7 @@ impl Life {
         if self.dice.below(2) == 0 {
             self.site.run(&format!("user revoke {name} --all")).ok();
             self.shop
-                .request(&["revoke", "--identity", &new_identity()])
+                .request(&format!("revoke --identity {:?}", new_identity()))
                 .ok();
         }
     }
@@ -245,7 +245,7 @@ impl Life {
         self.site.dtas[at].archive();
         self.work();
         assert_eq!(self.compared()["found"], 0);
-        assert_eq!(self.shop.statement(&[]).0, 0);
+        assert_eq!(self.shop.statement("").0, 0);
         self.site.dtas[at]
             .sh("mv archive/* state/audit/shards")
             .ok();
@@ -280,7 +280,7 @@ impl Life {
                 .run(&format!("login accept-log --root . --dta {name} --yes"))
                 .ok();
             self.shop
-                .request(&["accept-log", "--dta", &name, "--yes"])
+                .request(&format!("accept-log --dta {name:?} --yes"))
                 .ok();
             // The memory of the split's command.
             self.site
@@ -342,7 +342,7 @@ fn live(mut events: Vec<Event>, has_postgres: bool, plant: Plant) {
         life.work();
     }
     assert_eq!(life.compared()["found"], 0);
-    assert_eq!(life.shop.statement(&[]).0, 0);
+    assert_eq!(life.shop.statement("").0, 0);
     assert!(
         !life
             .site
@@ -368,7 +368,7 @@ fn live(mut events: Vec<Event>, has_postgres: bool, plant: Plant) {
             life.site.dtas[at].unlock(&[1]);
             life.work();
             life.compared();
-            life.shop.request(&["log"]).ok();
+            life.shop.request("log").ok();
             life.site.dtas[at].fork();
             let name = &life.site.dtas[at].name;
             life.wake_until("the refusal", |status| {
@@ -376,7 +376,7 @@ fn live(mut events: Vec<Event>, has_postgres: bool, plant: Plant) {
             });
         }
     }
-    life.shop.request(&["log"]).failed(4);
+    life.shop.request("log").failed(4);
 }
 
 /// The gate's four lives share the events between them.

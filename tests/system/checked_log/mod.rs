@@ -16,12 +16,12 @@ use crate::common::watched::append;
 
 impl Customer {
     fn fetch(&self) -> Ran {
-        self.request(&["client-share", "--identity", &new_identity()])
+        self.request(&format!("client-share --identity {:?}", new_identity()))
     }
 
     /// The exit code of `dta request log`, and its statement about the first D-TA.
-    fn statement(&self, flags: &[&str]) -> (i32, Value) {
-        let ran = self.request(&[&["log", "--json"], flags].concat());
+    fn statement(&self, flags: &str) -> (i32, Value) {
+        let ran = self.request(&format!("log --json {flags}"));
         let all: Value = ran.stdout.parse().unwrap_or_else(|_| panic!("{ran:?}"));
         println!("{all} {}", ran.stderr);
         (ran.code, all["dtas"][0].clone())

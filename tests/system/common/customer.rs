@@ -7,6 +7,7 @@ use serde_json::Value;
 use wire::keys::SigningKey;
 use wire::signature::{RequestToSign, Stamp, sign_request};
 
+use super::arguments::{IntoArguments, to_line};
 use super::http::{Answer, Connection};
 use super::process::{Ran, run};
 use super::{Dta, write_private};
@@ -42,7 +43,7 @@ impl Customer {
             .expect("a directory");
         let path = |file: &str| directory.path().join(file);
         let out = path("customer.key").display().to_string();
-        run(&["request", "new-key", "--out", &out], &[]).ok();
+        run(&format!("request new-key --out {out:?}"), &[]).ok();
         let pem = std::fs::read_to_string(path("customer.key")).expect("a key file");
         let key = SigningKey::from_pem(&pem).expect("our own key");
         let public = path("customer.pub").display().to_string();
@@ -53,7 +54,7 @@ impl Customer {
         };
         let mut snippets = Vec::new();
         for dta in dtas {
-            let added = dta.operator(&["customer", "add", name, "--key", &public]);
+            let added = dta.operator(&format!("customer add {name:?} --key {public:?}"));
             snippets.push((*dta, added.ok()));
         }
         customer.write_config(&snippets, "");
@@ -70,15 +71,18 @@ impl Customer {
             .map(|name| format!("[rates.{name}]\nper_minute = 1000000\nburst = 1000000\n"));
         write_private(&self.path("policy.toml"), &rates.concat());
         let file = self.arg("policy.toml");
-        dta.operator(&["customer", "policy", "set", &self.name, "--file", &file])
-            .ok();
+        dta.operator(&format!(
+            "customer policy set {:?} --file {file:?}",
+            self.name
+        ))
+        .ok();
     }
 
     /// Pins these D-TAs' current values in the customer's `customer.toml`, and appends `more`.
     #[track_caller]
     pub fn pin_again(&self, dtas: &[&Dta], more: &str) {
         let snippet = |dta: &Dta| {
-            let shown = dta.operator(&["customer", "show", &self.name, "--json"]);
+            let shown = dta.operator(&format!("customer show {:?} --json", self.name));
             let report: Value = serde_json::from_str(&shown.ok()).expect("JSON");
             report["customer_toml"].as_str().expect("text").to_owned()
         };
@@ -112,7 +116,10 @@ impl Customer {
     #[track_caller]
     pub fn add_key(&self, dta: &Dta, public: &str, more: &[&str]) -> Ran {
         let order = self.sign_key(dta, public, more);
-        dta.operator(&["customer", "key", "add", &self.name, "--signed-by", &order])
+        dta.operator(&format!(
+            "customer key add {:?} --signed-by {order:?}",
+            self.name
+        ))
     }
 
     /// Signs an order for the key in `public` at this D-TA. Returns the order's path.
@@ -133,18 +140,20 @@ impl Customer {
     }
 
     /// Runs `dta request ... --config customer.toml`.
-    pub fn request(&self, arguments: &[&str]) -> Ran {
+    pub fn request(&self, arguments: impl IntoArguments) -> Ran {
         self.request_under(&[], arguments)
     }
 
     /// The same, with extra environment variables.
-    pub fn request_under(&self, environment: &[(String, String)], arguments: &[&str]) -> Ran {
-        let config = self.arg("customer.toml");
+    pub fn request_under(
+        &self,
+        environment: &[(String, String)],
+        arguments: impl IntoArguments,
+    ) -> Ran {
+        let config = self.path("customer.toml");
+        let line = format!("request {} --config {config:?}", to_line(arguments));
         let environment = environment.iter().map(|(name, value)| (&**name, &**value));
-        run(
-            &[&["request"], arguments, &["--config", &config]].concat(),
-            &environment.collect::<Vec<_>>(),
-        )
+        run(&line, &environment.collect::<Vec<_>>())
     }
 
     /// A correct request, dated by the D-TA's clock, ready to send or alter.

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::arguments::{IntoArguments, to_line};
 use super::customer::Customer;
 use super::process::Ran;
 use super::{Dta, write_private};
@@ -17,28 +18,23 @@ impl Customer {
         let ca = format!("{stem}-ca.pem");
         let public = self.arg("customer.pub");
         write_private(&self.path(&ca), &dta.ca_pem);
-        let added = dta.operator(&[
-            "customer",
-            "add",
-            &self.name,
-            "--key",
-            &public,
-            "--ca-file",
-            &ca,
-        ]);
+        let added = dta.operator(&format!(
+            "customer add {:?} --key {public:?} --ca-file {ca:?}",
+            self.name
+        ));
         let section = format!("{stem}.toml");
         write_private(&self.path(&section), &added.ok());
         self.arg(&section)
     }
 
     /// `dta request split`, as far as it gets without waiting.
-    pub fn try_split(&self, flags: &[&str]) -> Ran {
-        self.request(&[&["split", "--no-wait", "--json"], flags].concat())
+    pub fn try_split(&self, flags: impl IntoArguments) -> Ran {
+        self.request(&format!("split --no-wait --json {}", to_line(flags)))
     }
 
     /// Sends the order. Returns its words.
     #[track_caller]
-    pub fn order_split(&self, flags: &[&str]) -> String {
+    pub fn order_split(&self, flags: impl IntoArguments) -> String {
         let ran = self.try_split(flags);
         assert_eq!(ran.code, 6, "{ran:?}");
         let said: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:?}"));
@@ -103,9 +99,9 @@ impl Customer {
 
     /// A whole split, up to the new `customer.toml`.
     #[track_caller]
-    pub fn split(&self, members: &[&Dta], flags: &[&str]) {
+    pub fn split(&self, members: &[&Dta], flags: impl IntoArguments) {
         self.all_join(members, &self.order_split(flags));
-        self.try_split(&[]).ok();
+        self.try_split("").ok();
     }
 
     /// Every member makes a backup, and wipes its old keys.
@@ -113,9 +109,9 @@ impl Customer {
     pub fn finish_split(&self, members: &[&Dta]) {
         for dta in members {
             let _ = std::fs::remove_file(dta.path("split.backup"));
-            dta.operator(&["backup", "--out", &dta.arg("split.backup")])
+            dta.operator(&format!("backup --out {:?}", dta.arg("split.backup")))
                 .ok();
         }
-        self.try_split(&["--finish"]).ok();
+        self.try_split("--finish").ok();
     }
 }

@@ -1,6 +1,7 @@
 //! A real D-TA for a test, with its own SoftHSM2 token, ceremony and processes, on free ports.
 #![allow(dead_code, reason = "the tests and the benchmarks use different parts")]
 
+pub mod arguments;
 pub mod clock;
 pub mod customer;
 pub mod evil_proxy;
@@ -29,9 +30,10 @@ pub mod words;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
+use arguments::IntoArguments;
 use ceremony::keys::passphrase::Passphrase;
 use ceremony::keys::{HolderSecrets, key_path};
 use clock::Clock;
@@ -155,6 +157,15 @@ impl Dta {
         key_path(&self.path("holders"), &name)
     }
 
+    /// The flags that open the keys of these holders.
+    pub fn key_flags(&self, numbers: impl IntoIterator<Item = u8>) -> String {
+        let passphrase = self.path("passphrase");
+        let keys = numbers.into_iter().map(|number| self.holder_key(number));
+        let flags =
+            keys.map(|key| format!("--holder-key {key:?} --passphrase-file {passphrase:?}"));
+        Vec::from_iter(flags).join(" ")
+    }
+
     /// The share file of holder `number`.
     pub fn share(&self, number: u8) -> PathBuf {
         self.path(&self.dealt(&format!("-{number}-1.share")))
@@ -196,26 +207,40 @@ impl Dta {
     }
 
     /// Runs `dta` with this token in the environment.
-    pub fn dta<S: AsRef<std::ffi::OsStr>>(&self, arguments: &[S]) -> Ran {
+    pub fn dta(&self, arguments: impl IntoArguments) -> Ran {
         let (name, value) = self.hsm.environment();
         let pair = (name.to_string_lossy(), value.to_string_lossy());
         let clock = self.clock_environment();
         let clock = clock.iter().map(|(name, value)| (&**name, &**value));
         let environment: Vec<_> = clock.chain([(&*pair.0, &*pair.1)]).collect();
-        let ran = process::run_program(&self.program, arguments, &environment);
 
-        replay::through_the_page(self, arguments, &ran);
+        let arguments = arguments.into_arguments();
+        let ran = process::run_program(&self.program, &arguments, &environment);
+
+        replay::through_the_page(self, &arguments, &ran);
         ran
     }
 
+    /// A `dta` command in the D-TA's own directory, where relative paths look the same on every machine.
+    pub fn command(&self, arguments: impl IntoArguments) -> Command {
+        let mut command = Command::new(dta());
+        command
+            .args(arguments.into_arguments())
+            .current_dir(self.path("."))
+            .envs([self.hsm.environment()])
+            .stdin(Stdio::null());
+        command
+    }
+
     /// Runs an operator's command: `--socket` is added.
-    pub fn operator(&self, arguments: &[&str]) -> Ran {
-        let socket = self.arg("operator.sock");
-        let all = [arguments, &["--socket", &socket]].concat();
+    pub fn operator(&self, arguments: impl IntoArguments) -> Ran {
+        let mut all = arguments.into_arguments();
+        all.extend(["--socket".to_owned(), self.arg("operator.sock")]);
+
         // `dta status` gives up on the authority after 3 seconds, and on the HSM after 2. A busy machine may need
         // longer.
         let was_late = |ran: &Ran| {
-            arguments[0] == "status"
+            all[0] == "status"
                 && (ran.stderr.contains("did not answer in time")
                     || ran.stdout.contains("did not answer within 2 s"))
         };
@@ -227,7 +252,7 @@ impl Dta {
 
     /// `dta status --json`, whatever its exit code.
     pub fn status(&self) -> serde_json::Value {
-        let ran = self.operator(&["status", "--json"]);
+        let ran = self.operator("status --json");
         serde_json::from_str(&ran.stdout).unwrap_or_else(|e| panic!("{e}: {ran:?}"))
     }
 
@@ -238,24 +263,15 @@ impl Dta {
 
     /// The arguments of [`Dta::run_ceremony`].
     pub fn ceremony_arguments(&self) -> Vec<String> {
-        let mut arguments: Vec<String> = ["ceremony", "run"].map(String::from).into();
-        arguments.push(self.arg("plan.toml"));
-        for (flag, value) in [
-            ("--state-dir", self.arg("state")),
-            ("--hsm-config", self.hsm.config_path().display().to_string()),
-            ("--out", self.arg("out")),
-        ] {
-            arguments.extend([flag.to_owned(), value]);
-        }
-        for number in 1..=self.holders() {
-            arguments.extend([
-                "--holder-key".to_owned(),
-                self.holder_key(number).display().to_string(),
-                "--passphrase-file".to_owned(),
-                self.arg("passphrase"),
-            ]);
-        }
-        arguments
+        let [plan, state, out] = ["plan.toml", "state", "out"].map(|name| self.path(name));
+        let hsm = self.hsm.config_path();
+        let keys = self.key_flags(1..=self.holders());
+
+        format!(
+            "ceremony run {plan:?} --state-dir {state:?} --hsm-config {hsm:?} \
+             --out {out:?} {keys}"
+        )
+        .into_arguments()
     }
 
     /// Starts the HSM process, the authority and the proxy, and waits until they answer.
@@ -307,15 +323,8 @@ impl Dta {
 
     /// `dta unlock` for one holder with a given share file.
     pub fn enter_share(&self, number: u8, share: &Path) -> Ran {
-        self.operator(&[
-            "unlock",
-            "--share",
-            &share.display().to_string(),
-            "--holder-key",
-            &self.holder_key(number).display().to_string(),
-            "--passphrase-file",
-            &self.arg("passphrase"),
-        ])
+        let key = self.key_flags([number]);
+        self.operator(&format!("unlock --share {share:?} {key}"))
     }
 
     /// Unlocks with the shares of these holders.
@@ -349,9 +358,8 @@ impl Dta {
 
     /// All audit entries, oldest first.
     pub fn audit_entries(&self) -> Vec<serde_json::Value> {
-        let shown = self
-            .dta(&["audit", "show", "--log", &self.arg("state/audit"), "--json"])
-            .ok();
+        let log = self.arg("state/audit");
+        let shown = self.dta(&format!("audit show --log {log:?} --json")).ok();
         let parse = |line| serde_json::from_str(line).expect("an entry is JSON");
         shown.lines().map(parse).collect()
     }
@@ -364,7 +372,7 @@ impl Dta {
     pub fn audit_verify_with(&self, vkey: &str) -> Ran {
         let log = self.arg("state/audit");
         let key = self.arg(vkey);
-        self.dta(&["audit", "verify", "--log", &log, "--vkey", &key])
+        self.dta(&format!("audit verify --log {log:?} --vkey {key:?}"))
     }
 
     /// `host:port` as clients write it.
@@ -404,25 +412,15 @@ impl Dta {
     }
 
     fn write_plan(&self, m: u8, n: u8) {
-        let m = m.to_string();
-        let hsm_config = self.hsm.config_path().display().to_string();
-        let mut arguments: Vec<String> = [
-            "ceremony",
-            "plan",
-            "--authority",
-            &self.name,
-            "--m",
-            &m,
-            "--hsm-config",
-            &hsm_config,
-        ]
-        .map(String::from)
-        .into();
+        let name = &self.name;
+        let hsm = self.hsm.config_path();
+        let mut line = format!("ceremony plan --authority {name:?} --m {m} --hsm-config {hsm:?}");
         for number in 1..=n {
             let public = self.holder_key(number).with_extension("holder.pub");
-            arguments.extend(["--holder-pub".to_owned(), public.display().to_string()]);
+            line += &format!(" --holder-pub {public:?}");
         }
-        let plan = self.dta(&arguments).ok();
+
+        let plan = self.dta(&line).ok();
         std::fs::write(self.path("plan.toml"), plan).expect("a writable directory");
     }
 }

@@ -8,6 +8,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use super::arguments::IntoArguments;
+
 pub use test_support::wait_for;
 
 /// How long a process may take to start or stop on a slow, busy machine.
@@ -98,8 +100,8 @@ impl From<Output> for Ran {
 }
 
 /// Runs `dta` with these arguments and no standard input.
-pub fn run<S: AsRef<std::ffi::OsStr>>(arguments: &[S], environment: &[(&str, &str)]) -> Ran {
-    run_program(dta(), arguments, environment)
+pub fn run(arguments: impl IntoArguments, environment: &[(&str, &str)]) -> Ran {
+    run_program(dta(), &arguments.into_arguments(), environment)
 }
 
 pub fn run_program<S: AsRef<std::ffi::OsStr>>(

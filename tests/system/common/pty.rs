@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 
+use super::arguments::IntoArguments;
 use super::process::{Ran, dta};
 
 /// How long to wait for expected output.
@@ -39,14 +40,14 @@ pub struct Place<'a> {
 
 impl Pty {
     /// Starts `dta` on a terminal of its own, which is also its controlling terminal.
-    pub fn start<S: AsRef<std::ffi::OsStr>>(place: Place<'_>, arguments: &[S]) -> Self {
+    pub fn start(place: Place<'_>, arguments: impl IntoArguments) -> Self {
         Self::start_into(place, arguments, None)
     }
 
     /// The same with standard output in a file, as for a program that reads it.
-    pub fn start_into<S: AsRef<std::ffi::OsStr>>(
+    pub fn start_into(
         place: Place<'_>,
-        arguments: &[S],
+        arguments: impl IntoArguments,
         stdout: Option<File>,
     ) -> Self {
         let master =
@@ -71,7 +72,7 @@ impl Pty {
         let child = Command::new("setsid")
             .arg("--ctty")
             .arg(dta())
-            .args(arguments)
+            .args(arguments.into_arguments())
             .current_dir(place.directory)
             .env("TERM", place.term)
             .env_remove("NO_COLOR")

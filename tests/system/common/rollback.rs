@@ -57,14 +57,10 @@ impl Dta {
         let holders = &[1, 2][..usize::from(self.holders().min(2))];
         for number in holders {
             let key = self.holder_key(*number).display().to_string();
-            self.dta(&[
-                "holder",
-                "forget-log",
-                "--holder-key",
-                &key,
-                "--authority",
-                self.authority_id(),
-            ])
+            let authority = self.authority_id();
+            self.dta(&format!(
+                "holder forget-log --holder-key {key:?} --authority {authority:?}"
+            ))
             .ok();
         }
         self.unlock(holders);

@@ -75,7 +75,7 @@ impl Watched {
     pub fn is_blocked(&self, reason: &str) -> String {
         self.all_say(Some(reason));
         assert_eq!(self.ask(), 503);
-        self.dta.operator(&["status"]).failed(7)
+        self.dta.operator("status").failed(7)
     }
 
     /// Waits until the status, both `/health`, the metrics and the public probe give this reason.

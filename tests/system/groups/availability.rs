@@ -155,7 +155,7 @@ fn every_case_of_the_availability_guide_keeps_the_client_share_and_the_server_sh
     assert_eq!(shares(&acme, &identity), before);
     let said = at_customer(&acme, page.block("Revocations", 2)).ok();
     assert!(said.contains("south: 0 added"), "{said}");
-    let listed = acme.request(&["revocations", "--dta", "south"]).ok();
+    let listed = acme.request("revocations --dta south").ok();
     assert!(listed.contains(&identity), "{listed}");
 
     // North has been through one more split than in the guide.

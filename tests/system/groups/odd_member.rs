@@ -148,18 +148,11 @@ impl World {
         let share = site.customer.arg("etc/dta/login/server-share");
         site.customer.split(
             &members,
-            &[
-                "--threshold",
-                "2",
-                "--add",
-                &section,
-                "--server-share",
-                &share,
-            ],
+            &format!("--threshold 2 --add {section:?} --server-share {share:?}"),
         );
         site.configure("verifier", "customer = '../../../customer.toml'");
         let fleet = Fleet(Customer::of(&members, "plant-machines"));
-        fleet.0.split(&members, &["--threshold", "2", "--new"]);
+        fleet.0.split(&members, "--threshold 2 --new");
         // A command that waited for a frozen member would never end.
         fleet
             .0
@@ -207,7 +200,7 @@ impl World {
         match wrong {
             Wrong::Policy(policy) => self.set_policy(odd, policy),
             Wrong::Suspended => self.operate(odd, "dta customer suspend $C"),
-            Wrong::Sealed => drop(odd.operator(&["lock"]).ok()),
+            Wrong::Sealed => drop(odd.operator("lock").ok()),
             Wrong::Frozen => odd.proxy.as_ref().unwrap().signal(Signal::STOP),
             Wrong::Roles => self
                 .customers()
@@ -219,8 +212,11 @@ impl World {
                     let key =
                         client::config::read_signing_key(&customer.path("customer.key")).unwrap();
                     let keyid = key.verifying_key().keyid();
-                    odd.operator(&["customer", "key", "revoke", &customer.name, &keyid])
-                        .ok();
+                    odd.operator(&format!(
+                        "customer key revoke {:?} {keyid:?}",
+                        customer.name
+                    ))
+                    .ok();
                 }
             }
         }

@@ -44,7 +44,7 @@ fn events(dta: &Dta, event: &str) -> Vec<Value> {
 
 /// The versions of the keys that a D-TA serves.
 fn served(dta: &Dta) -> Vec<String> {
-    let shown = dta.operator(&["customer", "show", "acme", "--json"]).ok();
+    let shown = dta.operator("customer show acme --json").ok();
     let shown: Value = serde_json::from_str(&shown).unwrap();
     let keys = shown["keys"]
         .as_array()
@@ -81,7 +81,7 @@ fn day(ahead: u64) -> String {
 }
 
 fn permit(customer: &Customer, identity: &str) -> Ran {
-    customer.request(&["time-permit", "--identity", identity])
+    customer.request(&format!("time-permit --identity {identity:?}"))
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
 
     // Revocations advance the state without a new registry in memory. This backup must not count later.
     customer
-        .request(&["revoke", "--identity", &new_identity()])
+        .request(&format!("revoke --identity {:?}", new_identity()))
         .ok();
     east.sh("dta backup --out before.backup").ok();
 
@@ -166,7 +166,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         "the same command resumes"
     );
     says(
-        flat(customer.try_split(&["--threshold", "2", "--new"]).failed(6)),
+        flat(customer.try_split("--threshold 2 --new").failed(6)),
         "a split with other members",
     );
     let other_words = cli_support::words::of_hash(&[7; 32]);
@@ -192,15 +192,10 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     // A key without one of the roles cannot even send the order.
     let order = json!({ "order": customer.journal()["order"] });
     let weak = Customer::of(&[], "weak");
-    east.operator(&[
-        "customer",
-        "add",
-        "weak",
-        "--key",
-        &weak.arg("customer.pub"),
-        "--role",
-        "enrol",
-    ])
+    east.operator(&format!(
+        "customer add weak --key {:?} --role enrol",
+        weak.arg("customer.pub")
+    ))
     .ok();
     let refused = weak.send(&east, &weak.draft(&east, "/v1/splits", &order));
     says(
@@ -212,7 +207,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     customer.join(&east, &all, &words, &[]).ok();
     east.sh("dta customer join acme --request --out early.txt; dta answer early.txt --purpose split $KEY2 --out stale.txt").ok();
     says(flat(join(&east, "--abort").ok()), "has left the split");
-    customer.order_split(&[]);
+    customer.order_split("");
     says(
         flat(customer.join(&east, &all, &words, &[1, 1]).ok()),
         "one more current holder must sign",
@@ -233,14 +228,14 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         customer.join(dta, &all, &words, &[]).ok();
     }
     says(
-        flat(customer.try_split(&[]).failed(6)),
+        flat(customer.try_split("").failed(6)),
         "waiting for east: its holders must sign",
     );
     // Nothing is dealt to an opening that is gone, and its member can join again.
-    west.operator(&["lock"]).ok();
+    west.operator("lock").ok();
     west.unlock(&[1]);
     says(
-        flat(customer.try_split(&[]).failed(6)),
+        flat(customer.try_split("").failed(6)),
         "waiting for west: its operator must run",
     );
     assert!(events(&east, "split-dealt").is_empty());
@@ -287,19 +282,16 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     for key in ["k1", "k2"] {
         says(
             flat(
-                east.operator(&["customer", "retire", "acme", key, "--yes", key])
+                east.operator(&format!("customer retire acme {key:?} --yes {key:?}"))
                     .failed(6),
             ),
             "pass --force",
         );
     }
-    says(
-        east.operator(&["customer", "show", "acme"]).ok(),
-        "NOT FINISHED",
-    );
+    says(east.operator("customer show acme").ok(), "NOT FINISHED");
 
     says(
-        flat(customer.try_split(&[]).failed(6)),
+        flat(customer.try_split("").failed(6)),
         "but is not finished",
     );
     says(
@@ -308,7 +300,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
     );
     // A split that is given up leaves the last one to be finished. No backup counts that lacks the part, was not
     // written, or needs a seal key that a reshare has destroyed.
-    customer.order_split(&["--restart"]);
+    customer.order_split("--restart");
     west.sh("dta backup --out nowhere/west.backup").failed(1);
     north
         .sh("dta backup --out early.backup
@@ -316,12 +308,12 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         dta ceremony reshare next.toml --out next --share $SHARE1 $KEY1")
         .ok();
     says(
-        flat(customer.try_split(&["--finish"]).failed(6)),
+        flat(customer.try_split("--finish").failed(6)),
         "the split is waiting for east, north, west",
     );
     customer.finish_split(&all);
     says(
-        customer.request(&["split", "--finish"]).ok(),
+        customer.request("split --finish").ok(),
         "west also serves k1",
     );
     assert_eq!(
@@ -345,11 +337,11 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
         dta.audit_verify().ok();
     }
     says(
-        east.operator(&["customer", "retire", "acme", "k2", "--yes", "k2", "--force"])
+        east.operator("customer retire acme k2 --yes k2 --force")
             .ok(),
         "retired",
     );
-    let checked = customer.request(&["key"]);
+    let checked = customer.request("key");
     says(&checked.stdout, "0 more may be away");
     says(
         flat(checked.failed(4)),
@@ -361,7 +353,7 @@ fn a_key_leaves_a_d_ta_only_with_its_operator_its_holders_and_the_signing_key() 
 fn group_of_three() -> ([Dta; 3], Customer) {
     let dtas = ["east", "north", "west"].map(solo);
     let customer = Customer::of(&dtas.each_ref(), "acme");
-    customer.split(&dtas.each_ref(), &["--threshold", "2", "--new"]);
+    customer.split(&dtas.each_ref(), "--threshold 2 --new");
     customer.finish_split(&dtas.each_ref());
     (dtas, customer)
 }
@@ -375,13 +367,13 @@ mod smoke {
         let identity = new_identity();
         let expected = issued(&customer, "customer.toml", &identity);
         says(
-            customer.request(&["key"]).ok(),
+            customer.request("key").ok(),
             "any 2 of 3 parties; 1 more may be away",
         );
         for dta in &dtas {
             dta.proxy.as_ref().unwrap().signal(Signal::STOP);
             assert_eq!(issued(&customer, "customer.toml", &identity), expected);
-            let ran = customer.request(&["client-share", "--identity", &identity]);
+            let ran = customer.request(&format!("client-share --identity {identity:?}"));
             says(
                 flat(&ran.stderr),
                 &format!("D-TA {}: has not answered yet", dta.name),
@@ -389,9 +381,9 @@ mod smoke {
             dta.proxy.as_ref().unwrap().signal(Signal::CONT);
         }
         for dta in &dtas[..2] {
-            dta.operator(&["lock"]).ok();
+            dta.operator("lock").ok();
         }
-        let said = flat(customer.request(&["server-share"]).failed(3));
+        let said = flat(customer.request("server-share").failed(3));
         says(&said, "east");
         says(&said, "north");
         for dta in &dtas[..2] {
@@ -408,7 +400,7 @@ mod smoke {
         says(
             flat(
                 customer
-                    .try_split(&["--remove", "west", "--add", &section])
+                    .try_split(&format!("--remove west --add {section:?}"))
                     .failed(4),
             ),
             "the check `permit-window` failed for D-TA west",
@@ -460,7 +452,8 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
     let ([east, north, mut west], customer) = group_of_three();
     let south = solo("south");
     let [first, second, third] = [(); 3].map(|()| new_identity());
-    let revoke = |identity: &str| customer.request(&["revoke", "--identity", identity, "--json"]);
+    let revoke =
+        |identity: &str| customer.request(&format!("revoke --identity {identity:?} --json"));
     let is_refused_without = |away: &Dta, identity: &str| {
         away.proxy.as_ref().unwrap().signal(Signal::STOP);
         let ran = permit(&customer, identity);
@@ -468,12 +461,12 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
         says(flat(ran.failed(4)), "is revoked");
     };
 
-    west.operator(&["lock"]).ok();
+    west.operator("lock").ok();
     let said: Value = serde_json::from_str(&revoke(&first).ok()).unwrap();
     assert_eq!(said["lacking"][0]["dta"], "west");
     // The D-TAs before the split may have issued permits for their whole window.
     assert!(said["in_force_from"].as_str() >= Some(&day(1)), "{said}");
-    north.operator(&["lock"]).ok();
+    north.operator("lock").ok();
     says(
         flat(revoke(&second).failed(3)),
         "the revocation is not in force",
@@ -485,7 +478,7 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
         is_refused_without(away, &first);
     }
     says(
-        customer.request(&["revocations", "--sync"]).ok(),
+        customer.request("revocations --sync").ok(),
         "east: 0 added\nnorth: 1 added\nwest: 2 added\n",
     );
     is_refused_without(&east, &second);
@@ -496,22 +489,22 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
     west.start_authority();
     west.unlock(&[1]);
     assert_eq!(served(&west), ["k1", "k2"]);
-    customer.try_split(&["--finish"]).ok();
+    customer.try_split("--finish").ok();
     assert_eq!(served(&west), ["k2"]);
     says(
-        customer.request(&["revocations", "--dta", "west"]).ok(),
+        customer.request("revocations --dta west").ok(),
         "west: 2 revoked\n  ",
     );
     is_refused_without(&east, &first);
 
     // North misses one, and then it is north and the new south that remain.
-    north.operator(&["lock"]).ok();
+    north.operator("lock").ok();
     revoke(&third).ok();
     north.unlock(&[1]);
     let members = [&east, &north, &south];
     customer.split(
         &members,
-        &["--remove", "west", "--add", &customer.section(&south)],
+        &format!("--remove west --add {:?}", customer.section(&south)),
     );
     for identity in [&first, &second, &third] {
         is_refused_without(&east, identity);
@@ -523,12 +516,13 @@ fn a_revocation_holds_whoever_was_away_restored_or_added() {
 fn a_list_that_is_too_long_or_never_comes_holds_up_no_sync_and_a_stalled_reply_no_permits() {
     let ([east, north, west], customer) = group_of_three();
     let revoke_at = |dta: &str| {
+        let identity = new_identity();
         customer
-            .request(&["revoke", "--identity", &new_identity(), "--dta", dta])
+            .request(&format!("revoke --identity {identity:?} --dta {dta:?}"))
             .ok()
     };
     let has = |dta: &str, count: usize| {
-        let list = customer.request(&["revocations", "--dta", dta]).ok();
+        let list = customer.request(&format!("revocations --dta {dta:?}")).ok();
         list.starts_with(&format!("{dta}: {count} revoked"))
     };
     let signal = |dta: &Dta, signal| dta.proxy.as_ref().unwrap().signal(signal);
@@ -624,7 +618,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     };
 
     // A script is warned, and a person is asked.
-    let ran = customer.try_split(&["--new"]);
+    let ran = customer.try_split("--new");
     says(
         flat(ran.failed(6)),
         "warning: without --threshold, the new group needs 3 of its 3 parties, so 0 may be away",
@@ -638,13 +632,13 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         .expect("any 2 of these 3 parties");
     assert_eq!(terminal.end().code, 6);
     let all = dtas.each_ref();
-    let words = customer.order_split(&["--new"]);
+    let words = customer.order_split("--new");
     says(
         flat(customer.join(all[0], &all, &words, &[]).stderr),
         "the old group: all 3 parties are needed 1 east 2 north 3 west the new group: any 2 of these 3 parties A LOWER THRESHOLD: 2 instead of 3",
     );
     customer.all_join(&all, &words);
-    customer.try_split(&[]).ok();
+    customer.try_split("").ok();
 
     // The members remember the order and the last request across a restart.
     customer.sh("rm customer.toml.split; dta request server-share --config customer.toml.old --dta east").ok();
@@ -679,7 +673,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
     west.unlock(&[1]);
     assert_eq!(west.sh("cat state/key-names.json").ok(), r#"{"acme":"k2"}"#);
     let all = dtas.each_ref();
-    let words = customer.order_split(&["--restart"]);
+    let words = customer.order_split("--restart");
     let shown = flat(customer.join(all[0], &all, &words, &[]).stderr);
     says(
         &shown,
@@ -690,7 +684,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         "{shown}"
     );
     customer.all_join(&all, &words);
-    customer.try_split(&[]).ok();
+    customer.try_split("").ok();
     assert_eq!(served(all[2]), ["k1", "k3"]);
     let old = customer.sh("dta request server-share --config customer.toml.old --dta west");
     says(flat(old.failed(4)), "there is no master key k2");
@@ -702,7 +696,7 @@ fn a_group_outlives_a_lost_journal_a_lost_table_a_restore_and_a_rotation() {
         dta.sh("dta customer rotate acme").ok();
     }
     customer.pin_again(&all, "");
-    let words = customer.order_split(&["--new"]);
+    let words = customer.order_split("--new");
     assert_eq!(customer.journal()["order"]["threshold"], 2);
     customer.join(all[0], &all, &words, &[]).ok();
     let shown = all[0].sh("dta customer join acme --request --out request.txt
@@ -771,7 +765,7 @@ fn a_split_killed_at_any_moment_leaves_the_old_group_serving() {
     let mut usual = [Duration::ZERO; 2];
     for number in 0..if long() { 201 } else { 7 } {
         write_private(&customer.path("serving.toml"), &old());
-        customer.all_join(&dtas.each_ref(), &customer.order_split(&["--restart"]));
+        customer.all_join(&dtas.each_ref(), &customer.order_split("--restart"));
         // The first split is timed. Each later one is killed while it makes the parts, or while it finishes.
         let stages: [&[&str]; 2] = [&[], &["--finish"]];
         let killed_in = (number > 0).then_some(usize::from(number % 3 == 0));
@@ -805,7 +799,7 @@ fn a_split_killed_at_any_moment_leaves_the_old_group_serving() {
             );
             // It resumes, unless a member has forgotten it.
             if customer.journal()["is_written"] == false {
-                let again = customer.try_split(&[]);
+                let again = customer.try_split("");
                 if again.code != 0 {
                     let said = flat(again.stderr);
                     assert!(
@@ -822,7 +816,7 @@ fn a_split_killed_at_any_moment_leaves_the_old_group_serving() {
             }
         }
     }
-    customer.split(&dtas.each_ref(), &["--restart"]);
+    customer.split(&dtas.each_ref(), "--restart");
     customer.finish_split(&dtas.each_ref());
     assert_eq!(issued(&customer, "customer.toml", &identity), expected);
     for dta in &dtas {

@@ -67,9 +67,9 @@ fn every_command_of_the_auditors_guide_works() {
     let identity = new_identity();
     assert_eq!(customer.client_share(&dta, &identity).status, 200);
     let key = dta.arg("east.logkey");
-    dta.operator(&["audit", "export-key", "--out", &key, "--yes", "east"])
+    dta.operator(&format!("audit export-key --out {key:?} --yes east"))
         .ok();
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     dta.authority.as_mut().unwrap().terminate();
     let directory = tempfile::tempdir().unwrap();
     write_private(&directory.path().join("identity"), &identity);

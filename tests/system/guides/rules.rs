@@ -138,7 +138,7 @@ fn the_sample_configurations_name_every_key_and_are_read() {
         let config = directory.path().join("config.toml");
         std::fs::write(&config, all.replace("/etc/dta/hsm.pin", "no-such-pin")).unwrap();
         let config = config.display().to_string();
-        let said = crate::common::process::run(&[role, "--config", &config], &[]);
+        let said = crate::common::process::run(&format!("{role:?} --config {config:?}"), &[]);
         // The process accepts its configuration, and stops at the first missing file.
         assert!(!said.stderr.contains("unknown key"), "{role}: {said:?}");
         assert!(

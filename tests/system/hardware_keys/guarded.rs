@@ -95,7 +95,7 @@ fn a_split_and_a_change_of_hsms_need_the_hardware() {
     west.unlock(&[1]);
     let members = [&site.0, &west];
     let acme = Customer::of(&members, "acme");
-    let words = acme.order_split(&["--threshold=2", "--new"]);
+    let words = acme.order_split("--threshold=2 --new");
     acme.join(&west, &members, &words, &[1]).ok();
     acme.join(&site.0, &members, &words, &[]).ok();
     site.ok("dta customer join acme --request --out request.txt");
@@ -104,7 +104,7 @@ fn a_split_and_a_change_of_hsms_need_the_hardware() {
         "dta answer request.txt --purpose split --out signed/$name.txt",
     );
     site.ok("dta customer join acme --submit signed/[!d]*; dta customer join acme --submit signed/dora.txt");
-    says(acme.try_split(&[]).ok(), "written");
+    says(acme.try_split("").ok(), "written");
 
     let second = started_hsm();
     site.ok(&format!(
@@ -212,8 +212,8 @@ fn the_seed_that_the_hardware_has_opened_is_gone_when_the_next_holder_is_called(
         ("STICKS", &sticks),
         ("DTA_SOCKET", &socket),
     ];
-    let arguments = ["ceremony", "reshare", "next.toml", "--out", "new"];
-    let mut terminal = site.0.on_terminal_with("vt100", &arguments, &environment);
+    let arguments = "ceremony reshare next.toml --out new";
+    let mut terminal = site.0.on_terminal_with("vt100", arguments, &environment);
     terminal.answer("Key file:", "gwen.holder");
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Share file, or paper:", "out/*-gwen-*.share");

@@ -443,8 +443,8 @@ fn at_the_terminal_a_holder_is_called_for_the_hardware_and_may_try_it_again() {
         ("STICK_PIN", pin),
         ("DTA_SOCKET", &socket),
     ];
-    let arguments = ["ceremony", "reshare", "next.toml", "--out", "new"];
-    let mut terminal = site.0.on_terminal_with("vt100", &arguments, &environment);
+    let arguments = "ceremony reshare next.toml --out new";
+    let mut terminal = site.0.on_terminal_with("vt100", arguments, &environment);
     terminal.answer("Key file (Enter: not here):", "erin.holder");
     terminal
         .answer("Passphrase for", PASSPHRASE)

@@ -296,7 +296,7 @@ fn the_page_of_0_6_0_answers_an_upgraded_authority() {
     unlock.share = answered.new_shares.pop();
     let pages: [&mut dyn Page; 2] = [old_page, &mut Native::default()];
     for page in pages {
-        east.operator(&["lock"]).ok();
+        east.operator("lock").ok();
         ask_to_unlock(&east);
         assert_unlocks(&east, &unlock.answer(page).unwrap().answer);
     }

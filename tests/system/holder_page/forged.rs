@@ -30,7 +30,7 @@ fn the_browsers_module_refuses_a_forged_signature_and_a_dismissed_quorum() {
     let dta = Dta::unlocked("home");
     let reshare = Reshare::new(&dta, 1, 2);
     reshare.run().ok();
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     let errand = Errand::new(
         "unlock",
         ask_to_unlock(&dta),

@@ -32,7 +32,7 @@ fn asking(name: &str) -> (Dta, Errand) {
 }
 
 fn ask_to_unlock(dta: &Dta) -> PathBuf {
-    dta.operator(&["session", "open", "--minutes", "60"]).ok();
+    dta.operator("session open --minutes 60").ok();
     request(dta, &["session", "request", "--out"])
 }
 

@@ -92,7 +92,7 @@ fn an_old_holder_consents_and_waives_and_domain_holders_take_their_shares() {
         .ok();
 
     // Of all these shares, only the new unlock shares unlock.
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     let request = ask_to_unlock(&dta);
     let mut unlock =
         |key, share| Errand::new("unlock", request.clone(), key, Some(share)).answer(page);

@@ -407,7 +407,7 @@ fn the_page_and_dta_keep_one_history() {
     // Once the page has seen a longer log, both tools refuse the earlier request.
     let earlier = fs::read(&errand.request).unwrap();
     assert_unlocks(&dta, &first.answer);
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     ask_to_unlock(&dta);
     errand.answer(page).unwrap();
 

@@ -138,7 +138,7 @@ impl Story {
             "The words of Chloé Roux as a holder",
             "These words do not fit the key that the plan has for Chloé Roux",
         );
-        self.dta.operator(&["ceremony", "reshare", "--abort"]).ok();
+        self.dta.operator("ceremony reshare --abort").ok();
     }
 
     fn errand_of_the_founder(&self, plan: &Path) -> Errand {
@@ -192,7 +192,7 @@ impl Story {
     }
 
     fn write_reshare_plan(&self, of_chloe: &Path) -> String {
-        let hash = self.dta.operator(&["ceremony", "reshare", "--hash"]).ok();
+        let hash = self.dta.operator("ceremony reshare --hash").ok();
         let mut line = ["ceremony", "plan", "--authority=east", "--m=2"]
             .map(String::from)
             .to_vec();
@@ -269,14 +269,15 @@ impl Story {
         let second = started_hsm();
         let socket = format!("--hsm-socket={}", second.socket().display());
 
-        let plan = self.dta.hsm_plan(&["--add", &socket]);
+        let plan = self.dta.hsm_plan(&format!("--add {socket:?}"));
         self.change_hsms("add", Path::new(&plan), &socket, [BEN, CHLOE]);
         let hsms = self.dta.hsms();
         assert_eq!(hsms.len(), 2);
 
-        let plan = self
-            .dta
-            .hsm_plan(&["--remove", hsms[1]["serial"].as_str().unwrap()]);
+        let plan = self.dta.hsm_plan(&format!(
+            "--remove {:?}",
+            hsms[1]["serial"].as_str().unwrap()
+        ));
         self.change_hsms("remove", Path::new(&plan), &socket, [ANNA, BEN]);
         assert_eq!(self.dta.hsms().len(), 1);
     }
@@ -308,7 +309,7 @@ impl Story {
 
         let members = [&self.dta, &north];
         let customer = Customer::of(&members, "acme");
-        let words = customer.order_split(&["--threshold=2", "--new"]);
+        let words = customer.order_split("--threshold=2 --new");
         customer.join(&north, &members, &words, &[1]).ok();
         customer.join(&self.dta, &members, &words, &[]).ok();
         let request = request(
@@ -320,7 +321,7 @@ impl Story {
             says(self.read(who, "split", &request, None).text, &words);
             self.agree(who, &["customer", "join", "acme", "--submit"]);
         }
-        says(customer.try_split(&[]).ok(), "written");
+        says(customer.try_split("").ok(), "written");
     }
 
     /// Steps 1 to 3.

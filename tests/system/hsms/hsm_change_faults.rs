@@ -37,10 +37,13 @@ impl Pair {
         let dta = &self.solo.dta;
         let socket = self.second.socket().display().to_string();
         let (word, plan) = match &dta.hsms()[..] {
-            [_] => ("add", dta.hsm_plan(&["--add", "--hsm-socket", &socket])),
+            [_] => (
+                "add",
+                dta.hsm_plan(&format!("--add --hsm-socket {socket:?}")),
+            ),
             [_, second] => {
                 let serial = second["serial"].as_str().unwrap();
-                ("remove", dta.hsm_plan(&["--remove", serial]))
+                ("remove", dta.hsm_plan(&format!("--remove {serial:?}")))
             }
             other => panic!("{other:?}"),
         };
@@ -169,7 +172,7 @@ fn either_hsm_lost_at_any_step_leaves_the_hsms_of_before_or_those_of_after() {
             child.wait().unwrap();
             lost.start_with(process::dta()).unwrap();
             // Both the same process and a restarted one keep working.
-            pair.solo.dta.operator(&["lock"]).ok();
+            pair.solo.dta.operator("lock").ok();
             pair.solo.unlock();
             pair.check(&what);
         }

@@ -27,7 +27,7 @@ fn an_authority_whose_hsm_is_away_starts_sealed_and_says_so() {
     dta.start_authority();
     assert_eq!(dta.status()["state"], "sealed");
     assert_eq!(dta.status()["hsm"], "unavailable");
-    let status = dta.operator(&["status"]);
+    let status = dta.operator("status");
     assert_eq!(status.code, 5, "{status:?}");
     let said = dta.enter_share(1, &dta.share(1));
     assert_eq!(said.code, 5, "{said:?}");
@@ -98,7 +98,7 @@ fn a_revocation_that_waits_for_a_stuck_hsm_is_answered_in_time_and_nothing_was_d
     assert_eq!(revoke(&new_identity()).status, 200);
     let out = dta.arg("one.backup");
     let identity = std::thread::scope(|scope| {
-        let backup = scope.spawn(|| dta.operator(&["backup", "--out", &out]));
+        let backup = scope.spawn(|| dta.operator(&format!("backup --out {out:?}")));
         let (identity, answer, time) = loop {
             let identity = new_identity();
             let started = Instant::now();
@@ -158,7 +158,7 @@ fn without_a_checkpoint_for_too_long_nothing_is_issued_until_there_is_one() {
         (503, "audit-unavailable")
     );
     assert!(refused.header("retry-after").is_some());
-    let status = dta.operator(&["status"]);
+    let status = dta.operator("status");
     assert_eq!(status.code, 7, "{status:?}");
     assert!(status.stdout.contains("blocked: unsigned"), "{status:?}");
 
@@ -170,7 +170,7 @@ fn without_a_checkpoint_for_too_long_nothing_is_issued_until_there_is_one() {
             "it goes on by itself"
         );
     }
-    dta.operator(&["status"]).ok();
+    dta.operator("status").ok();
     dta.audit_verify().ok();
 }
 

@@ -14,11 +14,13 @@ fn flat(text: &str) -> String {
 }
 
 fn gone(dta: &Dta, serial: &str, again: &str) -> Ran {
-    dta.operator(&["hsm", "gone", serial, "--yes", again])
+    dta.operator(&format!("hsm gone {serial:?} --yes {again:?}"))
 }
 
 fn doctor_warns(dta: &Dta) -> bool {
-    let findings = dta.dta(&["doctor", "--config-dir", &dta.arg("")]).stdout;
+    let findings = dta
+        .dta(&format!("doctor --config-dir {:?}", dta.arg("")))
+        .stdout;
     findings.contains("can ask for today's shares")
 }
 
@@ -66,7 +68,7 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
     } = in_debt("ashes");
 
     // Refused without confirmation, after a typing mistake, and for an HSM that owes nothing.
-    let said = flat(&dta.operator(&["hsm", "gone", &serial]).failed(4));
+    let said = flat(&dta.operator(&format!("hsm gone {serial:?}")).failed(4));
     let wanted = format!("you have not confirmed that HSM {serial} is gone");
     assert!(said.contains(&wanted), "{said}");
     gone(&dta, &serial, "another").failed(4);
@@ -76,15 +78,7 @@ fn an_hsm_that_is_declared_gone_is_owed_no_longer_and_the_log_says_who_said_so()
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
 
     let socket = second.socket().display().to_string();
-    let sought = [
-        "hsm",
-        "gone",
-        &serial,
-        "--yes",
-        &serial,
-        "--hsm-socket",
-        &socket,
-    ];
+    let sought = format!("hsm gone {serial:?} --yes {serial:?} --hsm-socket {socket:?}");
     let declared = dta.operator(&sought);
     assert!(urges_a_reshare(&declared), "{declared:?}");
     let said = flat(&declared.ok());
@@ -138,17 +132,12 @@ fn an_hsm_that_answers_when_it_is_declared_gone_is_cleared_instead() {
         ..
     } = in_debt("phoenix");
     let socket = second.socket().display().to_string();
-    let sought = [
-        "hsm",
-        "gone",
-        &serial,
-        "--yes",
-        &serial,
-        "--hsm-socket",
-        &socket,
-    ];
     second.start_with(process::dta()).unwrap();
-    let said = dta.operator(&[&sought[..], &["--json"]].concat()).ok();
+    let said = dta
+        .operator(&format!(
+            "hsm gone {serial:?} --yes {serial:?} --hsm-socket {socket:?} --json"
+        ))
+        .ok();
     let said: serde_json::Value = serde_json::from_str(&said).unwrap();
     assert_eq!(said["destroyed"][0]["hsm"], serial.as_str(), "{said}");
     assert_eq!(said["given_up"], serde_json::json!([]));
@@ -166,15 +155,7 @@ fn an_hsm_that_still_has_the_seal_key_and_not_its_node_key_is_not_declared_gone(
         node,
     } = in_debt("headless");
     let socket = second.socket().display().to_string();
-    let sought = [
-        "hsm",
-        "gone",
-        &serial,
-        "--yes",
-        &serial,
-        "--hsm-socket",
-        &socket,
-    ];
+    let sought = format!("hsm gone {serial:?} --yes {serial:?} --hsm-socket {socket:?}");
     second.start_with(process::dta()).unwrap();
     // The HSM can no longer prove its identity, but the seal key is still visible.
     second.client().destroy_key(&node).unwrap();

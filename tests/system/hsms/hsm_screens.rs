@@ -2,7 +2,7 @@
 
 use hsm::harness::SoftHsm;
 
-use crate::ceremonies::three_sets::here;
+use crate::ceremonies::ceremony_flow::here;
 use crate::common::golden::golden;
 use crate::common::{Dta, PASSPHRASE};
 use crate::reshares::reshare_screens::at_a_terminal;
@@ -30,93 +30,59 @@ fn an_hsm_that_comes_and_goes_shows_the_golden_screens() {
         let prompt = ["holder-1.holder", "holder-2.holder", "holder-3.holder"];
         (prompt[usize::from(number) - 1], PASSPHRASE)
     };
-    let desk = |words: &[&str]| {
-        at_a_terminal(
-            &dta,
-            &[&["hsm"], words, &["--socket", &socket]].concat(),
-            &[],
-        )
-    };
-    let plan_of = |words: &[&str], name: &str| {
-        let text = dta.operator(&[&["hsm", "plan"], words].concat()).ok();
+    let desk = |words: &str| at_a_terminal(&dta, &format!("hsm {words} --socket {socket:?}"), &[]);
+    let plan_of = |words: &str, name: &str| {
+        let text = dta.operator(&format!("hsm plan {words}")).ok();
         std::fs::write(dta.path(name), text).unwrap();
     };
 
-    plan_of(&["--add", "--hsm-socket", &new], "add.toml");
-    let mut said = at_a_terminal(&dta, &["ceremony", "check", "add.toml"], &[]);
-    let add = [
-        "hsm",
-        "add",
-        "add.toml",
-        "--hsm-socket",
-        &new,
-        "--out",
-        "hsm2",
-    ];
-    let who = [
-        "--holder-key",
-        &one,
-        "--holder-key",
-        &three,
-        "--socket",
-        &socket,
-    ];
+    plan_of(&format!("--add --hsm-socket {new:?}"), "add.toml");
+    let mut said = at_a_terminal(&dta, "ceremony check add.toml", &[]);
     let yes = ("Continue? [y/N]", "y");
     let answers = [asked(1), yes, ("Press Enter", ""), asked(3), yes];
-    said += &at_a_terminal(&dta, &[&add[..], &who].concat(), &answers);
-    said += &desk(&["list"]);
-    let verify = [
-        "ceremony",
-        "verify",
-        "--transcript",
-        "hsm2/transcript-2.json",
-        "--manifest",
-        "out/manifest.json",
-        "--manifest",
-        "hsm2/manifest-2.json",
-        "--plan",
-        "add.toml",
-        "--vkey",
-        "hsm2/authority.vkey",
-    ];
-    said += &at_a_terminal(&dta, &verify, &[]);
+    said += &at_a_terminal(
+        &dta,
+        &format!(
+            "hsm add add.toml --hsm-socket {new:?} --out hsm2 --holder-key {one:?} \
+             --holder-key {three:?} --socket {socket:?}"
+        ),
+        &answers,
+    );
+    said += &desk("list");
+    let verify = "ceremony verify --transcript hsm2/transcript-2.json \
+                  --manifest out/manifest.json --manifest hsm2/manifest-2.json --plan add.toml \
+                  --vkey hsm2/authority.vkey";
+    said += &at_a_terminal(&dta, verify, &[]);
     golden("hsm-add.txt", &shortened(&dta, &second, &said));
 
     let hsms = dta.hsms();
     plan_of(
-        &["--remove", hsms[1]["serial"].as_str().unwrap()],
+        &format!("--remove {:?}", hsms[1]["serial"].as_str().unwrap()),
         "less.toml",
     );
-    let script = [
-        "ceremony",
-        "script",
-        "less.toml",
-        "--manifest",
-        "hsm2/manifest-2.json",
-    ];
-    let script = here(&dta, &script).ok();
+    let script = "ceremony script less.toml --manifest hsm2/manifest-2.json";
+    let script = here(&dta, script).ok();
     let long = script.lines().find(|line| line.chars().count() > 80);
     assert_eq!(long, None);
     golden("script/hsm-remove.txt", &script);
-    let open = [
-        "less.toml",
-        "--open",
-        "--hsm-socket",
-        &new,
-        "--minutes",
-        "1440",
-    ];
-    let mut said = desk(&[&["remove"], &open[..]].concat());
-    said += &desk(&["remove", "--request", "--out", "request.txt"]);
+    let mut said = desk(&format!(
+        "remove less.toml --open --hsm-socket {new:?} --minutes 1440"
+    ));
+    said += &desk("remove --request --out request.txt");
     for (key, number, answer) in [(&two, 2, "two.txt"), (&three, 3, "three.txt")] {
-        let remote = ["hsm", "remove", "less.toml", "--remote", "request.txt"];
-        let with = ["--holder-key", key, "--answer", answer];
         let answers = [asked(number), yes];
-        said += &at_a_terminal(&dta, &[&remote[..], &with].concat(), &answers);
+        said += &at_a_terminal(
+            &dta,
+            &format!(
+                "hsm remove less.toml --remote request.txt --holder-key {key:?} \
+                 --answer {answer:?}"
+            ),
+            &answers,
+        );
     }
-    said += &desk(&["remove", "--submit", "two.txt"]);
-    said += &desk(&["remove", "--submit", "three.txt"]);
-    said += &desk(&["remove", "--commit", "--out", "without"]);
+    said += &desk("remove --submit two.txt");
+    said += &desk("remove --submit three.txt");
+    said += &desk("remove --commit --out without");
     golden("hsm-remove.txt", &shortened(&dta, &second, &said));
 }
 
@@ -125,11 +91,10 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
     let dta = Dta::unlocked("called");
     let second = started_hsm();
     let new = second.socket().display().to_string();
-    let plan = dta.hsm_plan(&["--add", "--hsm-socket", &new]);
+    let plan = dta.hsm_plan(&format!("--add --hsm-socket {new:?}"));
     let socket = dta.arg("operator.sock");
     let one = dta.holder_key(1).display().to_string();
     let two = dta.holder_key(2).display().to_string();
-    let add = ["hsm", "add", &plan, "--hsm-socket", &new, "--out", "hsm2"];
     let answers = [
         ("Key file: ", one.as_str()),
         ("Passphrase for", PASSPHRASE),
@@ -142,7 +107,11 @@ fn the_holders_who_sign_for_an_hsm_are_called_one_after_another() {
         ("Passphrase for", PASSPHRASE),
         ("Continue? [y/N]", "y"),
     ];
-    let said = at_a_terminal(&dta, &[&add[..], &["--socket", &socket]].concat(), &answers);
+    let said = at_a_terminal(
+        &dta,
+        &format!("hsm add {plan:?} --hsm-socket {new:?} --out hsm2 --socket {socket:?}"),
+        &answers,
+    );
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(said.contains("Signature 2 of the 2 needed"), "{said}");
     assert!(said.contains("that holder is not expected now"), "{said}");
@@ -154,15 +123,15 @@ fn a_change_of_hsms_asks_nothing_with_non_interactive() {
     let dta = Dta::unlocked("silent");
     let second = started_hsm();
     let new = second.socket().display().to_string();
-    let plan = dta.hsm_plan(&["--add", "--hsm-socket", &new]);
+    let plan = dta.hsm_plan(&format!("--add --hsm-socket {new:?}"));
     let socket = dta.arg("operator.sock");
     let key = dta.holder_key(1).display().to_string();
-    let add = ["hsm", "add", &plan, "--hsm-socket", &new, "--out", "hsm2"];
-    let quiet = |more: &[&str]| {
-        let words = [&add[..], &["--socket", &socket, "--non-interactive"], more].concat();
+    let add = format!("hsm add {plan:?} --hsm-socket {new:?} --out hsm2");
+    let quiet = |more: &str| {
+        let words = format!("{add} --socket {socket:?} --non-interactive {more}");
         dta.on_terminal("vt100", &words).end()
     };
-    let shown = quiet(&[]);
+    let shown = quiet("");
     assert_eq!(shown.code, 2, "{}", shown.stdout);
     assert!(
         shown
@@ -171,7 +140,7 @@ fn a_change_of_hsms_asks_nothing_with_non_interactive() {
         "{}",
         shown.stdout
     );
-    let shown = quiet(&["--holder-key", &key]);
+    let shown = quiet(&format!("--holder-key {key:?}"));
     assert_eq!(shown.code, 2, "{}", shown.stdout);
     assert!(
         shown.stdout.contains("--passphrase-file"),

@@ -11,6 +11,7 @@ use ceremony::keys::passphrase::Passphrase;
 use hsm::HsmClient;
 use serde_json::json;
 
+use crate::common::arguments::{IntoArguments, to_line};
 use crate::common::customer::{Customer, new_identity};
 use crate::common::process::{self, Ran};
 use crate::common::{Dta, seal_keys, write_holder};
@@ -18,8 +19,8 @@ use crate::reshares::reshare_two_hsms::{reaches, started_hsm};
 
 impl Dta {
     /// Writes the plan for a change of HSMs, and returns its path.
-    pub(crate) fn hsm_plan(&self, words: &[&str]) -> String {
-        let text = self.operator(&[&["hsm", "plan"], words].concat()).ok();
+    pub(crate) fn hsm_plan(&self, words: &str) -> String {
+        let text = self.operator(&format!("hsm plan {words}")).ok();
         std::fs::write(self.path("hsm-plan.toml"), text).unwrap();
         self.arg("hsm-plan.toml")
     }
@@ -27,8 +28,12 @@ impl Dta {
     /// `dta hsm add` of the HSM behind this socket with these holders, by a plan of its own.
     pub(crate) fn add_hsm(&self, hsm: &Path, out: &str, holders: &[u8]) -> Ran {
         let socket = hsm.display().to_string();
-        let plan = self.hsm_plan(&["--add", "--hsm-socket", &socket]);
-        self.change_hsms(&["add", &plan, "--hsm-socket", &socket], out, holders)
+        let plan = self.hsm_plan(&format!("--add --hsm-socket {socket:?}"));
+        self.change_hsms(
+            &format!("add {plan:?} --hsm-socket {socket:?}"),
+            out,
+            holders,
+        )
     }
 
     /// `dta hsm remove` of the HSM with this serial number, which answers on the socket if there is one.
@@ -38,7 +43,7 @@ impl Dta {
         out: &str,
         holders: &[u8],
     ) -> Ran {
-        let plan = self.hsm_plan(&["--remove", serial]);
+        let plan = self.hsm_plan(&format!("--remove {serial:?}"));
         let socket = socket.map(|socket| socket.display().to_string());
         let mut words = vec!["remove", &plan];
         words.extend(socket.iter().flat_map(|socket| ["--hsm-socket", socket]));
@@ -47,25 +52,17 @@ impl Dta {
 
     /// `dta hsm list --json`.
     pub(crate) fn hsms(&self) -> Vec<serde_json::Value> {
-        let said = self.operator(&["hsm", "list", "--json"]).ok();
+        let said = self.operator("hsm list --json").ok();
         let list: serde_json::Value = serde_json::from_str(&said).unwrap();
         list["hsms"].as_array().unwrap().clone()
     }
 
     /// Runs `dta hsm add|remove PLAN` with these holders.
-    fn change_hsms(&self, words: &[&str], out: &str, holders: &[u8]) -> Ran {
-        let mut arguments: Vec<String> = vec!["hsm".to_owned()];
-        arguments.extend(words.iter().map(|word| (*word).to_owned()));
-        arguments.extend(["--out".to_owned(), self.arg(out)]);
-        arguments.extend(["--socket".to_owned(), self.arg("operator.sock")]);
-        for number in holders {
-            arguments.extend([
-                "--holder-key".to_owned(),
-                self.holder_key(*number).display().to_string(),
-            ]);
-            arguments.extend(["--passphrase-file".to_owned(), self.arg("passphrase")]);
-        }
-        self.dta(&arguments)
+    fn change_hsms(&self, words: impl IntoArguments, out: &str, holders: &[u8]) -> Ran {
+        let words = to_line(words);
+        let out = self.path(out);
+        let keys = self.key_flags(holders.iter().copied());
+        self.operator(&format!("hsm {words} --out {out:?} {keys}"))
     }
 
     /// Starts the authority with the HSM behind another socket.
@@ -129,19 +126,12 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     assert_eq!(before, after, "the same secret");
     // The customer pinned both nodes, and the reply is certified by the new one.
     let config = customer.path("customer.toml").display().to_string();
-    let asked = [
-        "request",
-        "client-share",
-        "--config",
-        &config,
-        "--identity",
-        &identity,
-    ];
+    let asked = format!("request client-share --config {config:?} --identity {identity:?}");
     dta.dta(&asked).ok();
     let verified = |vkey: &str| {
         let log = dta.arg("state/audit");
         let key = dta.arg(vkey);
-        dta.dta(&["audit", "verify", "--log", &log, "--vkey", &key])
+        dta.dta(&format!("audit verify --log {log:?} --vkey {key:?}"))
     };
     verified("hsm2/authority.vkey").ok();
     let said = verified("out/authority.vkey");
@@ -174,7 +164,8 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     let proven = proven.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(proven.contains("was removed with seal key"), "{proven}");
     // The papers can be written again.
-    dta.operator(&["hsm", "remove", "--papers", "--out", &dta.arg("again")])
+    let out = dta.arg("again");
+    dta.operator(&format!("hsm remove --papers --out {out:?}"))
         .ok();
     let paper = |path: &str| std::fs::read(dta.path(path)).unwrap();
     assert_eq!(
@@ -190,7 +181,7 @@ fn a_second_hsm_opens_the_same_d_ta_and_then_the_first_can_go() {
     );
     let client = HsmClient::connect(&dta.hsm.socket()).unwrap();
     assert!(!client.seal_key_exists(&seal_key).unwrap());
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     dta.unlock(&[1, 2]);
     let events: Vec<_> = dta
         .audit_entries()
@@ -230,7 +221,7 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
     let keys =
         [stranger.holder_key(1), stranger.holder_key(2)].map(|key| key.display().to_string());
     let passphrase = dta.arg("passphrase");
-    let plan = dta.hsm_plan(&["--add", "--hsm-socket", &socket]);
+    let plan = dta.hsm_plan(&format!("--add --hsm-socket {socket:?}"));
     let mut arguments = vec!["hsm", "add", &plan, "--hsm-socket", &socket];
     let out = dta.arg("out2");
     let operators = dta.arg("operator.sock");
@@ -253,9 +244,9 @@ fn a_change_of_hsms_that_nobody_signs_leaves_nothing_on_the_new_one() {
         "the key it made is destroyed"
     );
     // The log records the opening and closing with the reason, even when a lock ends it.
-    let open = ["hsm", "add", &plan, "--open", "--hsm-socket", &socket];
+    let open = format!("hsm add {plan:?} --open --hsm-socket {socket:?}");
     dta.operator(&open).ok();
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     let entries = dta.audit_entries().into_iter();
     let of_changes = entries.filter(|e| e["event"].as_str().unwrap().starts_with("hsm-change"));
     let of_changes: Vec<_> = of_changes
@@ -360,11 +351,8 @@ fn nothing_is_wrapped_by_a_new_hsm_before_m_holders_have_signed_for_it() {
         BufReader::new(stream).read_line(&mut line).unwrap();
         serde_json::from_str(&line).unwrap()
     };
-    let path = dta.hsm_plan(&[
-        "--add",
-        "--hsm-socket",
-        &second.socket().display().to_string(),
-    ]);
+    let hsm_socket = second.socket();
+    let path = dta.hsm_plan(&format!("--add --hsm-socket {hsm_socket:?}"));
     let plan = std::fs::read_to_string(&path).unwrap();
     let proposed =
         operate(json!({"v": 1, "id": 1, "op": "hsm-open", "plan": plan, "socket": socket}));
@@ -378,8 +366,12 @@ fn nothing_is_wrapped_by_a_new_hsm_before_m_holders_have_signed_for_it() {
     assert_eq!(at("seal"), None, "the operator alone has seen k_hsm");
     operate(json!({"v": 1, "id": 3, "op": "hsm-abort"}));
     let socket = socket.display().to_string();
-    dta.change_hsms(&["add", &path, "--hsm-socket", &socket], "hsm2", &[1, 3])
-        .ok();
+    dta.change_hsms(
+        &format!("add {path:?} --hsm-socket {socket:?}"),
+        "hsm2",
+        &[1, 3],
+    )
+    .ok();
     // The HSM proved that it is the one the holders signed for, before it wrapped anything.
     assert!(at("sign").unwrap() < at("seal").unwrap());
 }
@@ -426,34 +418,32 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     }
     let xena = dta.arg("xena.holder.pub");
     let yara = dta.arg("yara.holder.pub");
-    let approvers = ["--approver-pub", &xena, "--approver-pub", &yara];
-    let plan = dta.hsm_plan(&[&["--add", "--hsm-socket", &socket][..], &approvers].concat());
-    dta.dta(&["ceremony", "check", &plan]).ok();
-    let open = ["hsm", "add", &plan, "--open", "--hsm-socket", &socket];
+    let plan = dta.hsm_plan(&format!(
+        "--add --hsm-socket {socket:?} --approver-pub {xena:?} --approver-pub {yara:?}"
+    ));
+    dta.dta(&format!("ceremony check {plan:?}")).ok();
+    let open = format!("hsm add {plan:?} --open --hsm-socket {socket:?}");
     let said = dta.operator(&open).failed(4);
     assert!(said.contains("needs 2 approvals"), "{said}");
     for name in ["xena", "yara"] {
         let key = dta.arg(&format!("{name}.holder"));
         let passphrase = dta.arg("passphrase");
         let out = dta.arg("");
-        let approve = [
-            "ceremony",
-            "approve",
-            &plan,
-            "--holder-key",
-            &key,
-            "--out",
-            &out,
-        ];
-        dta.dta(&[&approve[..], &["--passphrase-file", &passphrase]].concat())
-            .ok();
+        dta.dta(&format!(
+            "ceremony approve {plan:?} --holder-key {key:?} --out {out:?} \
+             --passphrase-file {passphrase:?}"
+        ))
+        .ok();
     }
     let approvals: Vec<String> = std::fs::read_dir(dta.path(""))
         .unwrap()
         .map(|file| file.unwrap().path().display().to_string())
         .filter(|path| path.ends_with(".approval"))
         .collect();
-    let approved = ["--approval", &approvals[0], "--approval", &approvals[1]];
+    let approved = format!(
+        "--approval {:?} --approval {:?}",
+        approvals[0], approvals[1]
+    );
     // The authority itself asks for them, whatever the command does.
     let text = std::fs::read_to_string(&plan).unwrap();
     let asked = json!({"v": 1, "id": 1, "op": "hsm-open", "plan": text, "socket": socket});
@@ -462,18 +452,19 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line).unwrap();
     assert!(line.contains("needs 2 approvals"), "{line}");
-    dta.operator(&[&open[..], &approved].concat()).ok();
+    dta.operator(&format!("{open} {approved}")).ok();
     let request = dta.arg("request.txt");
-    dta.operator(&["hsm", "add", "--request", "--out", &request])
+    dta.operator(&format!("hsm add --request --out {request:?}"))
         .ok();
 
     let remote = |plan: &str, number: u8, request: &str, answer: &str| {
         let key = dta.holder_key(number).display().to_string();
         let passphrase = dta.arg("passphrase");
         let answer = dta.arg(answer);
-        let who = ["--holder-key", &key, "--passphrase-file", &passphrase];
-        let what = ["hsm", "add", plan, "--remote", request, "--answer", &answer];
-        dta.dta(&[&what[..], &who].concat())
+        dta.dta(&format!(
+            "hsm add {plan:?} --remote {request:?} --answer {answer:?} --holder-key {key:?} \
+             --passphrase-file {passphrase:?}"
+        ))
     };
     // A plan that differs from the reviewed one by one word.
     let other = dta.arg("other.toml");
@@ -504,30 +495,18 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     .unwrap();
     let key = dta.holder_key(1).display().to_string();
     let passphrase = dta.arg("passphrase");
-    let remove = [
-        "hsm",
-        "remove",
-        &less,
-        "--remote",
-        &request,
-        "--holder-key",
-        &key,
-    ];
-    let said = dta.dta(&[&remove[..], &["--passphrase-file", &passphrase]].concat());
+    let said = dta.dta(&format!(
+        "hsm remove {less:?} --remote {request:?} --holder-key {key:?} \
+         --passphrase-file {passphrase:?}"
+    ));
     said.failed(4);
     // Someone who is not a holder.
     let key = dta.arg("xena.holder");
-    let add = [
-        "hsm",
-        "add",
-        &plan,
-        "--remote",
-        &request,
-        "--holder-key",
-        &key,
-    ];
     let said = dta
-        .dta(&[&add[..], &["--passphrase-file", &passphrase]].concat())
+        .dta(&format!(
+            "hsm add {plan:?} --remote {request:?} --holder-key {key:?} \
+             --passphrase-file {passphrase:?}"
+        ))
         .failed(4);
     assert!(
         said.contains("the key of xena is not in the roster"),
@@ -537,21 +516,21 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     remote(&plan, 1, &request, "one.txt").ok();
     remote(&plan, 3, &request, "three.txt").ok();
     let said = dta
-        .operator(&["hsm", "add", "--submit", &dta.arg("one.txt")])
+        .operator(&format!("hsm add --submit {:?}", dta.arg("one.txt")))
         .ok();
     assert!(said.contains("one more current holder"), "{said}");
     // An answer submitted twice counts once.
     let said = dta
-        .operator(&["hsm", "add", "--submit", &dta.arg("one.txt")])
+        .operator(&format!("hsm add --submit {:?}", dta.arg("one.txt")))
         .ok();
     assert!(said.contains("one more current holder"), "{said}");
     let out = dta.arg("hsm2");
     let commit = ["hsm", "add", "--commit", "--out"];
     let said = dta.operator(&[&commit[..], &[&out]].concat()).failed(6);
     assert!(said.contains("one more current holder must sign"), "{said}");
-    dta.operator(&["hsm", "add", "--submit", &dta.arg("three.txt")])
+    dta.operator(&format!("hsm add --submit {:?}", dta.arg("three.txt")))
         .ok();
-    let said = dta.operator(&["hsm", "add", "--show"]).ok();
+    let said = dta.operator("hsm add --show").ok();
     assert!(
         said.contains("purpose   hsm-add") && said.contains("nobody is missing"),
         "{said}"
@@ -559,23 +538,17 @@ fn holders_elsewhere_sign_for_an_hsm_and_each_of_them_refuses_what_was_changed()
     dta.operator(&[&commit[..], &[&out]].concat()).ok();
     assert_eq!(dta.hsms().len(), 2);
     let said = dta
-        .operator(&["hsm", "add", "--submit", &dta.arg("three.txt")])
+        .operator(&format!("hsm add --submit {:?}", dta.arg("three.txt")))
         .failed(4);
     assert!(said.contains("no change of HSMs is open"), "{said}");
-    let verify = [
-        "ceremony",
-        "verify",
-        "--transcript",
-        &dta.arg("hsm2/transcript-2.json"),
-        "--manifest",
-        &dta.arg("out/manifest.json"),
-        "--manifest",
-        &dta.arg("hsm2/manifest-2.json"),
-        "--plan",
-        &plan,
-        "--vkey",
-        &dta.arg("hsm2/authority.vkey"),
-    ];
+    let manifest = dta.arg("out/manifest.json");
+    let vkey = dta.arg("hsm2/authority.vkey");
+    let verify = format!(
+        "ceremony verify --transcript {:?} --manifest {manifest:?} --manifest {:?} \
+         --plan {plan:?} --vkey {vkey:?}",
+        dta.arg("hsm2/transcript-2.json"),
+        dta.arg("hsm2/manifest-2.json")
+    );
     let proven = dta.dta(&verify).ok();
     let proven = proven.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
@@ -602,7 +575,7 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
     let socket = second.socket();
     let serial = second.client().token_info().unwrap().serial;
     let label = second.label().to_owned();
-    let finish = |dta: &Dta| dta.operator(&["hsm", "remove", "--finish"]);
+    let finish = |dta: &Dta| dta.operator("hsm remove --finish");
     for by_the_clock in [false, true] {
         let come = format!("come-{by_the_clock}");
         let gone = format!("gone-{by_the_clock}");
@@ -637,7 +610,7 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
             dta.unlock(&[1, 2]);
         } else {
             let path = socket.display().to_string();
-            let named = ["hsm", "remove", "--finish", "--hsm-socket", &path];
+            let named = format!("hsm remove --finish --hsm-socket {path:?}");
             let said = dta.operator(&named).ok();
             let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
             assert!(said.contains("destroyed seal key "), "{said}");
@@ -661,10 +634,10 @@ fn keys_of_an_hsm_that_was_removed_while_it_was_away_are_owed_until_they_are_des
     second.start_with(process::dta()).unwrap();
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
     let path = socket.display().to_string();
-    let plan = dta.hsm_plan(&["--add", "--hsm-socket", &path]);
-    dta.operator(&["hsm", "add", &plan, "--open", "--hsm-socket", &path])
+    let plan = dta.hsm_plan(&format!("--add --hsm-socket {path:?}"));
+    dta.operator(&format!("hsm add {plan:?} --open --hsm-socket {path:?}"))
         .ok();
-    dta.operator(&["hsm", "abort"]).ok();
+    dta.operator("hsm abort").ok();
     assert!(dta.status()["owed"].is_null());
     assert_eq!(seal_keys(&second), 0);
     let entries = dta.audit_entries();
@@ -679,7 +652,7 @@ fn a_manifest_that_was_committed_is_remembered_by_the_keys_that_were_here() {
     let mut dta = Dta::unlocked("memory");
     let second = started_hsm();
     dta.add_hsm(&second.socket(), "hsm2", &[1, 3]).ok();
-    let newest = dta.operator(&["ceremony", "reshare", "--hash"]).ok();
+    let newest = dta.operator("ceremony reshare --hash").ok();
     let seen = |number: u8| {
         let mut path = dta.holder_key(number).into_os_string();
         path.push(".seen");
@@ -690,7 +663,7 @@ fn a_manifest_that_was_committed_is_remembered_by_the_keys_that_were_here() {
     }
     assert!(!seen(2).contains(newest.trim()), "who was not here");
     // An absent holder learns of the change with their next answer.
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     dta.unlock(&[2, 3]);
     assert!(seen(2).contains(newest.trim()), "{}", seen(2));
     dta.authority.take();

@@ -35,10 +35,10 @@ fn two_d_tas_may_have_one_token_as_their_second_hsm_and_each_lives_on_with_it() 
     west.remove_hsm((&serial, Some(&second.socket())), "without", &[1, 2])
         .ok();
     let socket = second.socket().display().to_string();
-    let plan = west.hsm_plan(&["--add", "--hsm-socket", &socket]);
-    let open = ["hsm", "add", &plan, "--open", "--hsm-socket", &socket];
+    let plan = west.hsm_plan(&format!("--add --hsm-socket {socket:?}"));
+    let open = format!("hsm add {plan:?} --open --hsm-socket {socket:?}");
     west.operator(&open).ok();
-    west.operator(&["hsm", "abort"]).ok();
+    west.operator("hsm abort").ok();
     second.client().find_node_key(&of_east).unwrap();
     // East's first HSM burns down.
     east.hsm.kill();
@@ -93,8 +93,8 @@ fn an_hsm_that_still_owes_a_key_does_not_come_back_and_stays_known_by_its_node_k
     shut.store(true, Ordering::Relaxed);
 
     let path = socket.display().to_string();
-    let plan = dta.hsm_plan(&["--add", "--hsm-socket", &path]);
-    let open = ["hsm", "add", &plan, "--open", "--hsm-socket", &path];
+    let plan = dta.hsm_plan(&format!("--add --hsm-socket {path:?}"));
+    let open = format!("hsm add {plan:?} --open --hsm-socket {path:?}");
     let said = flat(&dta.operator(&open).failed(6));
     let wanted = format!("seal key {first} on HSM {serial} has not been destroyed yet: ");
     assert!(said.contains(&wanted), "{said}");
@@ -105,10 +105,10 @@ fn an_hsm_that_still_owes_a_key_does_not_come_back_and_stays_known_by_its_node_k
     assert_eq!(dta.status()["owed"][0]["hsm"], serial.as_str());
 
     shut.store(false, Ordering::Relaxed);
-    let finish = ["hsm", "remove", "--finish", "--hsm-socket", &path];
+    let finish = format!("hsm remove --finish --hsm-socket {path:?}");
     dta.operator(&finish).ok();
     assert_eq!(seal_keys(&second), 0);
     assert_eq!(count(&dta, "hsm-change-opened"), 2);
     dta.operator(&open).ok();
-    dta.operator(&["hsm", "abort"]).ok();
+    dta.operator("hsm abort").ok();
 }

@@ -26,7 +26,7 @@ fn at_a_terminal(site: &LoginSite, line: &str) -> Pty {
         term: "vt100",
     };
     let line = format!("{line} --config {}", file());
-    Pty::start(place, &Vec::from_iter(line.split(' ')))
+    Pty::start(place, &line)
 }
 
 fn last_event(site: &LoginSite) -> Value {

@@ -239,7 +239,7 @@ fn a_device_says_whose_account_and_which_application_a_pin_is_for_before_it_asks
             environment: &[],
             term: "vt100",
         };
-        Pty::start(place, &Vec::from_iter(line.split(' ')))
+        Pty::start(place, line)
     };
     let mut terminal = at_a_terminal(&format!(
         "device enroll --invitation invitation --device alice.device --ca-file {ETC}/ca.pem"

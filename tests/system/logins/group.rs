@@ -38,14 +38,7 @@ fn split_brings_the_new_member_what_was_revoked(site: &LoginSite, three: &Dta) -
     let share = site.customer.arg("etc/dta/login/server-share");
     site.customer.split(
         &members,
-        &[
-            "--threshold",
-            "2",
-            "--add",
-            &section,
-            "--server-share",
-            &share,
-        ],
+        &format!("--threshold 2 --add {section:?} --server-share {share:?}"),
     );
     // The verifier still has the old file, so the new member does not hear of this.
     let lost = revoked(site, "lost");
@@ -158,7 +151,7 @@ fn a_new_key_and_machines_need_only_two(site: &mut LoginSite, three: &mut Dta) {
     three.proxy.as_ref().unwrap().signal(Signal::CONT);
     let members = [&site.dtas[0], &site.dtas[1], &*three];
     let fleet = Fleet(Customer::of(&members, "plant-machines"));
-    fleet.0.split(&members, &["--threshold", "2", "--new"]);
+    fleet.0.split(&members, "--threshold 2 --new");
 
     // The helpers split only `customer.toml`.
     site.write("k1.toml", &site.read("customer.toml"));
@@ -166,8 +159,7 @@ fn a_new_key_and_machines_need_only_two(site: &mut LoginSite, three: &mut Dta) {
     rotation::rotate(site, &members, "k2");
     site.write("customer.toml", &site.read("k2.toml"));
     wait_for("the new keys", || site.run("request key").code == 0);
-    site.customer
-        .split(&members, &["--threshold", "2", "--new"]);
+    site.customer.split(&members, "--threshold 2 --new");
     site.write("k2.toml", &site.read("customer.toml"));
     rotation::configure(site, "k2", false);
 
@@ -187,23 +179,16 @@ fn stock_group(members: &[&Dta]) -> Customer {
     for dta in members {
         let key = stock.arg("customer.pub");
         let suite = "--suite=MILAGRO";
-        dta.operator(&[
-            "customer",
-            "add",
-            "stock",
-            "--key",
-            &key,
-            suite,
-            "--accept-milagro-risk",
-        ])
+        dta.operator(&format!(
+            "customer add stock --key {key:?} {suite:?} --accept-milagro-risk"
+        ))
         .ok();
     }
     stock.pin_again(members, "");
-    wait_for("the new customer", || stock.request(&["key"]).code == 0);
-    stock.split(members, &["--threshold", "2", "--new"]);
-    stock
-        .request(&["server-share", "--out", &stock.arg("server.share")])
-        .ok();
+    wait_for("the new customer", || stock.request("key").code == 0);
+    stock.split(members, "--threshold 2 --new");
+    let out = stock.arg("server.share");
+    stock.request(&format!("server-share --out {out:?}")).ok();
     stock
 }
 

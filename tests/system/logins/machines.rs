@@ -446,7 +446,7 @@ fn a_password_in_the_configuration_is_refused_without_being_shown() {
         "[database]\nurl = \"postgres://dta@db/login?password=hunter2\"",
     ] {
         fs::write(&file, line).unwrap();
-        let said = run(&["verifier", "--config", file.to_str().unwrap()], &[]).failed(2);
+        let said = run(&format!("verifier --config {file:?}"), &[]).failed(2);
         assert!(
             said.contains("password_file") && !said.contains("hunter2"),
             "{said}"

@@ -78,7 +78,7 @@ fn a_balancers_error_page_is_no_break_in_and_hides_none() {
             }
         });
 
-        let error = process::run(&["login", "check-page", &url], &[]).failed(exit);
+        let error = process::run(&format!("login check-page {url:?}"), &[]).failed(exit);
         assert!(error.contains(said), "{error}");
     }
 }

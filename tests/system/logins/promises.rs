@@ -121,10 +121,11 @@ fn a_revocation_that_only_a_restored_d_ta_knows_and_cannot_name_still_blocks() {
     .ok();
     let one = &mut site.dtas[0];
     lose_the_disk(one);
+    let audit = one.arg("saved");
     restore(
         one,
         "one.backup",
-        &["--audit", &one.arg("saved"), "--accept-older"],
+        &format!("--audit {audit:?} --accept-older"),
     )
     .ok();
     one.start_authority();

@@ -11,7 +11,7 @@ pub(super) fn rotate(site: &LoginSite, dtas: &[&Dta], key: &str) {
     let mut file: toml::Table = "key_file = 'customer.key'".parse().unwrap();
     let section = |dta: &&Dta| {
         let mut printed: toml::Table = dta
-            .operator(&["customer", "rotate", "login", "--json"])
+            .operator("customer rotate login --json")
             .ok()
             .parse::<serde_json::Value>()
             .unwrap()["customer_toml"]
@@ -121,8 +121,7 @@ fn a_device_moves_at_its_next_login_unless_a_d_ta_is_away() {
     moves(&site, "ben");
 
     for dta in &site.dtas {
-        dta.operator(&["customer", "retire", "login", "k1", "--yes", "k1"])
-            .ok();
+        dta.operator("customer retire login k1 --yes k1").ok();
     }
     site.write(&file, &site.read(&file).replace("2999", "2020"));
     site.start_verifier();

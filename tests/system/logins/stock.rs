@@ -158,17 +158,11 @@ fn bytes(digits: &Value) -> Vec<u8> {
 pub(super) fn register_stock_customer(site: &LoginSite) {
     site.run("request new-key --out stock.key").ok();
     let pins = site.dtas.iter().map(|dta| {
+        let key = site.customer.arg("stock.pub");
         let added = dta
-            .operator(&[
-                "customer",
-                "add",
-                "stock",
-                "--key",
-                &site.customer.arg("stock.pub"),
-                "--suite",
-                "MILAGRO",
-                "--accept-milagro-risk",
-            ])
+            .operator(&format!(
+                "customer add stock --key {key:?} --suite MILAGRO --accept-milagro-risk"
+            ))
             .ok();
         added.replace(
             "[[dta]]\n",

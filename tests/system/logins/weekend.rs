@@ -31,7 +31,7 @@ fn logins_outlast_a_weekend_and_only_refreshes_outlast_the_permits() {
     });
 
     // Friday evening.
-    site.dtas[1].operator(&["lock"]).ok();
+    site.dtas[1].operator("lock").ok();
     site.start_verifier();
     let until = site.json("user status")["covered_until"].as_i64().unwrap();
     let deadline = format!("until {}; logins then fail", login::mail::moment(until));
@@ -118,7 +118,7 @@ fn an_invitation_outlasts_a_sealed_d_ta_and_works_as_soon_as_that_is_unlocked() 
     let code = json!({ "code": invitation.trim().split_once("code=").unwrap().1 });
     let mut browser = Visitor::of(&site);
 
-    site.dtas[1].operator(&["lock"]).ok();
+    site.dtas[1].operator("lock").ok();
     wait_for("the outage", || {
         browser.api("invitation", &code)["no_shares"] == true
     });
@@ -176,15 +176,8 @@ pub(super) fn turn_permits_off(site: &LoginSite) {
 fn set_policy(dta: &Dta, policy: &str) {
     let file = dta.path("policy.toml");
     write_private(&file, policy);
-    dta.operator(&[
-        "customer",
-        "policy",
-        "set",
-        "login",
-        "--file",
-        file.to_str().unwrap(),
-    ])
-    .ok();
+    dta.operator(&format!("customer policy set login --file {file:?}"))
+        .ok();
 }
 
 fn has_line(text: &str, start: &str, part: &str) -> bool {

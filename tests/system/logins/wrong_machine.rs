@@ -270,7 +270,7 @@ fn a_new_signing_key_takes_over_once_a_d_ta_accepts_it_and_every_verifier_has_it
 fn wrong_values(site: &LoginSite, other: &Customer) -> Vec<(&'static str, String)> {
     let customer = other.arg("customer.toml");
     let share = other.arg("share");
-    other.request(&["server-share", "--out", &share]).ok();
+    other.request(&format!("server-share --out {share:?}")).ok();
     let other = format!("customer = {customer:?}\nserver_share = {share:?}");
     let stock = format!(
         "stock_clients = true\nstock_customer = {:?}\nstock_server_share = {:?}",

@@ -51,7 +51,7 @@ impl Group {
         ));
         let expected = before.ok();
         let share = customer.arg("server.share");
-        let flags = ["--threshold", "2", "--add", &west, "--server-share", &share];
+        let flags = format!("--threshold 2 --add {west:?} --server-share {share:?}");
 
         // A split keeps the secret, so a login's devices must keep their key.
         let key_names = login::key_names(&customer);
@@ -140,7 +140,7 @@ impl Group {
             let said = self.both(&format!("revoke {lost}")).map(Ran::ok);
             let again = self
                 .customer
-                .request(&["revoke", "--identity", &lost, "--json"]);
+                .request(&format!("revoke --identity {lost:?} --json"));
             let again: Value = serde_json::from_str(&again.ok()).unwrap();
             let day = again["in_force_from"].as_str().unwrap();
             for said in said {

@@ -138,7 +138,7 @@ fn logins_survive_outages_midnights_and_new_keys() {
             ["clock", ahead] => {
                 for dta in [east, west] {
                     dta.set_clock(ahead.parse().unwrap());
-                    dta.operator(&["clock", "confirm"]).ok();
+                    dta.operator("clock confirm").ok();
                     dta.wait_for_the_proxy();
                 }
             }

@@ -225,12 +225,8 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
 
     fn leaves_notes_and_evidence(mut self) -> Self {
         self.dtas.iter().for_each(Dta::sign_all);
-        let statement: serde_json::Value = self
-            .customer
-            .request(&["log", "--json"])
-            .ok()
-            .parse()
-            .unwrap();
+        let statement: serde_json::Value =
+            self.customer.request("log --json").ok().parse().unwrap();
         assert_eq!(statement["dtas"][0]["cannot_tell"], serde_json::json!({}));
         let call = format!("client-share {}", new_identity());
         self.dtas[0].snapshot();
@@ -243,7 +239,7 @@ print(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).dec
             self.calls(&call).ok();
             self.dtas[0].sign_all();
         }
-        self.customer.request(&["log"]).failed(4);
+        self.customer.request("log").failed(4);
         says(self.calls(&call).failed(1), "its log was rewritten");
         self.customer
             .sh("dta request accept-log --dta east --yes --without-reason")
@@ -466,7 +462,7 @@ fn every_client_starts_and_revokes_while_the_hsm_is_down_and_probes_get_503() {
     ] {
         let lost = new_identity();
         sh(&customer.path("."), &format!("{revoke} {lost}")).ok();
-        says(customer.request(&["revocations"]).ok(), &lost);
+        says(customer.request("revocations").ok(), &lost);
     }
 }
 

@@ -74,7 +74,7 @@ fn an_authority_that_is_not_told_its_hash_computes_it() {
     let mut dta = Dta::found("hashed", 1, 1);
     dta.hsm.start_with(&dta.program).unwrap();
     let mut authority = dta.spawn_authority(&[("DTA_TEST_HASHES", "")]);
-    authority.wait_until("sealed", || dta.operator(&["status"]).code == 3);
+    authority.wait_until("sealed", || dta.operator("status").code == 3);
 
     let program = std::fs::read(authority_for(&dta.program)).unwrap();
     assert_eq!(dta.status()["binary"], base::sha256(&program).to_string());

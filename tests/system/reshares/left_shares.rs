@@ -32,7 +32,7 @@ fn a_hang_up_removes_its_shares_and_a_commit_puts_those_of_a_kill_aside() {
     assert!(!dta.path("reshare").exists());
 
     after_one_turn(&plan).kill();
-    dta.operator(&["ceremony", "reshare", "--abort"]).ok();
+    dta.operator("ceremony reshare --abort").ok();
     let killed = plan.share(1);
     let set = "5e".repeat(16);
     let void = [
@@ -58,7 +58,7 @@ fn a_hang_up_removes_its_shares_and_a_commit_puts_those_of_a_kill_aside() {
     for name in others {
         assert!(dta.path("reshare").join(&name).exists(), "{name}");
     }
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     plan.unlock(&[1, 2]);
 }
 

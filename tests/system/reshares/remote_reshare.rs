@@ -73,20 +73,15 @@ impl Reshare<'_> {
 
     fn verify(&self, directory: &str) -> Ran {
         let dta = self.dta;
-        dta.dta(&[
-            "ceremony",
-            "verify",
-            "--transcript",
-            &dta.arg(&format!("{directory}/transcript-2.json")),
-            "--manifest",
-            &dta.arg("out/manifest.json"),
-            "--manifest",
-            &dta.arg(&format!("{directory}/manifest-2.json")),
-            "--plan",
-            &dta.arg("reshare.toml"),
-            "--vkey",
-            &dta.arg("out/authority.vkey"),
-        ])
+        let transcript = dta.arg(&format!("{directory}/transcript-2.json"));
+        let manifest = dta.arg("out/manifest.json");
+        let plan = dta.arg("reshare.toml");
+        let vkey = dta.arg("out/authority.vkey");
+        dta.dta(&format!(
+            "ceremony verify --transcript {transcript:?} --manifest {manifest:?} --manifest {:?} \
+             --plan {plan:?} --vkey {vkey:?}",
+            dta.arg(&format!("{directory}/manifest-2.json"))
+        ))
     }
 
     /// Changes a line of the plan that was written.
@@ -245,7 +240,7 @@ fn holders_far_apart_reshare_by_text_that_anybody_may_carry() {
         let read = |directory| std::fs::read(dta.path(&format!("{directory}/{paper}"))).unwrap();
         assert_eq!(read("done"), read("again"));
     }
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     for (name, number) in [("new-3", 3), ("old-1", 1)] {
         let mut shares = std::fs::read_dir(dta.path(&format!("{name}-share"))).unwrap();
         let share = shares.next().unwrap().unwrap().path();
@@ -331,7 +326,7 @@ fn a_share_that_was_waived_from_elsewhere_is_written_at_the_commit() {
     let kept = plan.share(3);
     let name = kept.file_name().unwrap().to_str().unwrap();
     assert!(said.contains(name), "{said}");
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     plan.enter(&kept, 3).ok();
 }
 
@@ -358,7 +353,7 @@ fn those_at_the_terminal_are_not_enough_and_the_reshare_stays_open_for_the_other
     plan.at_the_desk(&["--commit", "--out", &dta.arg("reshare")])
         .ok();
     plan.verify("reshare").ok();
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     plan.unlock(&[1]);
 }
 
@@ -398,18 +393,13 @@ fn a_plan_that_names_approvers_is_refused_by_command_authority_and_holders_until
     let mut files = Vec::new();
     for name in ["xena", "yves"] {
         let key = dta.arg(&format!("new-holders/{name}.holder"));
-        let arguments = [
-            "ceremony",
-            "approve",
-            &dta.arg("reshare.toml"),
-            "--holder-key",
-            &key,
-            "--passphrase-file",
-            &dta.arg("passphrase"),
-            "--out",
-            &dta.arg("."),
-            "--json",
-        ];
+        let passphrase_file = dta.arg("passphrase");
+        let out = dta.arg(".");
+        let arguments = format!(
+            "ceremony approve {:?} --holder-key {key:?} --passphrase-file {passphrase_file:?} \
+             --out {out:?} --json",
+            dta.arg("reshare.toml")
+        );
         let said: Value = serde_json::from_str(&dta.dta(&arguments).ok()).unwrap();
         files.push(said["approval"].as_str().unwrap().to_owned());
     }
@@ -531,10 +521,10 @@ fn a_holder_elsewhere_refuses_what_must_not_be_answered_and_says_why() {
 
     // A session that the right node signed for another purpose.
     plan.at_the_desk(&["--abort"]).ok();
-    dta.operator(&["lock"]).ok();
-    dta.operator(&["session", "open"]).ok();
-    dta.operator(&["session", "request", "--out", &dta.arg("unlock.txt")])
-        .ok();
+    dta.operator("lock").ok();
+    dta.operator("session open").ok();
+    let out = dta.arg("unlock.txt");
+    dta.operator(&format!("session request --out {out:?}")).ok();
     let unlock = std::fs::read(dta.path("unlock.txt")).unwrap();
     let unlock: Value = serde_json::from_slice(&Armoured::Request.read(&unlock).unwrap()).unwrap();
     let other = changed(Armoured::ChangeRequest, &request, |r| {
@@ -601,7 +591,7 @@ fn every_copy_of_a_new_share_has_the_pin_that_its_holder_wants() {
     }
     plan.at_the_desk(&["--commit", "--out", &dta.arg("reshare")])
         .ok();
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     let said = plan.enter(&names[1], 2).failed(4);
     assert!(said.contains("PIN"), "{said}");
     plan.enter(&names[0], 2).ok();
@@ -616,7 +606,7 @@ fn locking_ends_an_open_reshare_and_answers_to_it_are_worth_nothing_in_the_next(
     let said = plan.open().failed(6);
     assert!(said.contains("a reshare is already open"), "{said}");
     plan.answer_of_old(&request, 1).ok();
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     plan.submit("old-1").failed(3);
     dta.unlock(&[1, 2]);
     let said = plan.submit("old-1").failed(4);

@@ -53,7 +53,7 @@ mod smoke {
         let during = customer.client_share(&dta, &identity).json()["share"].clone();
         assert_eq!(before, during, "issuing goes on with the same secret");
 
-        dta.operator(&["lock"]).ok();
+        dta.operator("lock").ok();
         assert_eq!(dta.status()["set"]["epoch"], 2);
         let stale = dta.enter_share(2, &dta.share(2)).failed(4);
         assert!(stale.contains("not in the roster of epoch 2"), "{stale}");
@@ -89,7 +89,7 @@ fn a_holder_who_cannot_come_is_waived_by_the_old_ones_and_the_log_says_so() {
         .unwrap();
     assert_eq!(reshared["waived"][0]["holder"], "waive-new-3");
     assert_eq!(count(&dta, "reshare-waiver"), 2);
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     // The unconfirmed share is still valid.
     plan.unlock(&[1, 3]);
 }
@@ -127,7 +127,7 @@ fn a_sealed_authority_or_one_without_its_hsm_is_not_reshared_and_the_old_set_sti
     let mut dta = Dta::unlocked("refuse");
     {
         let plan = Reshare::new(&dta, 2, 2);
-        dta.operator(&["lock"]).ok();
+        dta.operator("lock").ok();
         plan.run().failed(3);
         dta.unlock(&[1, 2]);
         plan.write();
@@ -142,7 +142,7 @@ fn a_sealed_authority_or_one_without_its_hsm_is_not_reshared_and_the_old_set_sti
     let said = dta.dta(&arguments);
     assert_eq!(said.code, 5, "{said:?}");
     dta.hsm.start_with(process::dta()).unwrap();
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     dta.unlock(&[2, 3]);
     assert_eq!(dta.status()["set"]["epoch"], 1);
 }

@@ -155,7 +155,7 @@ impl Solo {
     fn reshare(&mut self) -> Command {
         self.attempts += 1;
         let dta = &self.dta;
-        let hash = dta.operator(&["ceremony", "reshare", "--hash"]).ok();
+        let hash = dta.operator("ceremony reshare --hash").ok();
         let text = std::fs::read_to_string(dta.path("plan.toml")).unwrap();
         let succeeds = format!("plan = 1\nsucceeds = \"{}\"\n", hash.trim());
         std::fs::write(
@@ -237,20 +237,17 @@ impl Solo {
         let backup = self.dta.path("now.backup");
         let _ = std::fs::remove_file(&backup);
         let backup = backup.display().to_string();
-        self.dta.operator(&["backup", "--out", &backup]).ok();
+        self.dta.operator(&format!("backup --out {backup:?}")).ok();
         let chain = self.chain();
         let domain = &chain.current().domain.as_ref().unwrap().set;
         let share = self.share_of(&domain.set_id().to_string());
         let share = share.display().to_string();
         let key = key.display().to_string();
-        let drill = [
-            "ceremony", "drill", "--domain", "--backup", &backup, "--json",
-        ];
-        let people = ["--share", &share, "--holder-key", &key, "--passphrase-file"];
         let passphrase = self.dta.arg("passphrase");
-        let ran = self
-            .dta
-            .dta(&[&drill[..], &people, &[&passphrase]].concat());
+        let ran = self.dta.dta(&format!(
+            "ceremony drill --domain --backup {backup:?} --json --share {share:?} \
+             --holder-key {key:?} --passphrase-file {passphrase:?}"
+        ));
         assert_eq!(ran.code, 0, "{what}: {ran:?}");
         let report: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
         let keys = report["report"]["keys"].as_array().map(Vec::len);
@@ -404,7 +401,7 @@ fn lose_an_hsm_at_any_step(mut solo: Solo, lost: Lost) {
         child.wait().unwrap();
         solo.hsm(lost).start_with(process::dta()).unwrap();
         // Both the same process and a restarted one keep working.
-        solo.dta.operator(&["lock"]).ok();
+        solo.dta.operator("lock").ok();
         solo.unlock();
         solo.restart();
         solo.unlock();

@@ -112,7 +112,7 @@ impl<'a> Reshare<'a> {
 
     /// Writes the plan for the current manifest.
     pub fn write(&self) {
-        let hash = self.dta.operator(&["ceremony", "reshare", "--hash"]).ok();
+        let hash = self.dta.operator("ceremony reshare --hash").ok();
         let m = self.m.to_string();
         let hsm_config = self.dta.hsm.config_path().display().to_string();
         let mut arguments = vec!["ceremony", "plan", "--authority", &self.dta.name, "--m", &m];
@@ -175,15 +175,12 @@ impl<'a> Reshare<'a> {
 
     /// `dta unlock` of new holder `number` with this share file.
     pub fn enter(&self, share: &Path, number: u8) -> Ran {
-        self.dta.operator(&[
-            "unlock",
-            "--share",
-            &share.display().to_string(),
-            "--holder-key",
-            &self.key(number).display().to_string(),
-            "--passphrase-file",
-            &self.dta.arg("passphrase"),
-        ])
+        let holder_key = self.key(number);
+        let passphrase_file = self.dta.arg("passphrase");
+        self.dta.operator(&format!(
+            "unlock --share {share:?} --holder-key {holder_key:?} \
+             --passphrase-file {passphrase_file:?}"
+        ))
     }
 
     #[track_caller]

@@ -1,5 +1,6 @@
 //! The golden screens for a reshare, at one terminal and remotely.
 
+use crate::common::arguments::IntoArguments;
 use crate::common::golden::golden;
 use crate::common::pty::assert_plain;
 use crate::common::words::SIX_WORDS;
@@ -8,8 +9,13 @@ use crate::reshares::reshare_room::Reshare;
 
 /// Types the answers, and returns the resulting screen.
 #[track_caller]
-pub(crate) fn at_a_terminal(dta: &Dta, arguments: &[&str], answers: &[(&str, &str)]) -> String {
-    let mut terminal = dta.on_terminal("vt100", arguments);
+pub(crate) fn at_a_terminal(
+    dta: &Dta,
+    arguments: impl IntoArguments,
+    answers: &[(&str, &str)],
+) -> String {
+    let arguments = arguments.into_arguments();
+    let mut terminal = dta.on_terminal("vt100", &arguments);
     for (prompt, answer) in answers {
         terminal.answer(prompt, answer);
     }
@@ -17,12 +23,12 @@ pub(crate) fn at_a_terminal(dta: &Dta, arguments: &[&str], answers: &[(&str, &st
     assert_eq!(shown.code, 0, "{}", shown.stdout);
     assert_plain(&shown.stdout);
     assert!(!shown.stdout.contains(PASSPHRASE), "{}", shown.stdout);
-    let shared = |word: &&str| {
+    let shared = |word: &String| {
         let (path, file) = word.rsplit_once('/').unwrap_or(("", word));
         if path.starts_with('/') {
             file.to_owned()
         } else {
-            (*word).to_owned()
+            word.clone()
         }
     };
     let command: Vec<_> = arguments.iter().map(shared).collect();
@@ -48,23 +54,11 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
     let second = text(&second);
     // A prompt names the key, and would wrap after a long path.
     let [old, leaving, new] = [old, leaving, new].map(|key| text(&key).replace(&directory, ""));
-    let reshare = ["ceremony", "reshare", "reshare.toml"];
-    let table = [
-        "--out",
-        "reshare",
-        "--share",
-        &first,
-        "--share",
-        &second,
-        "--holder-key",
-        &old,
-        "--holder-key",
-        &leaving,
-        "--holder-key",
-        &new,
-        "--socket",
-        &socket,
-    ];
+    let reshare = "ceremony reshare reshare.toml";
+    let table = format!(
+        "--out reshare --share {first:?} --share {second:?} --holder-key {old:?} \
+         --holder-key {leaving:?} --holder-key {new:?} --socket {socket:?}"
+    );
     let passphrase = |number: u8| {
         (
             ["Passphrase for", "holder-2.holder", "new-2.holder"][usize::from(number)],
@@ -82,56 +76,42 @@ fn a_reshare_shows_the_golden_screens_at_the_terminal_and_elsewhere() {
         &[passphrase(2), yes, pin],
     ]
     .concat();
-    said += &at_a_terminal(&dta, &[&reshare[..], &table].concat(), &answers);
-    let verify = [
-        "ceremony",
-        "verify",
-        "--transcript",
-        "reshare/transcript-2.json",
-        "--manifest",
-        "out/manifest.json",
-        "--manifest",
-        "reshare/manifest-2.json",
-        "--plan",
-        "reshare.toml",
-    ];
-    said += &at_a_terminal(&dta, &verify, &[]);
+    said += &at_a_terminal(&dta, &format!("{reshare} {table}"), &answers);
+    let verify = "ceremony verify --transcript reshare/transcript-2.json \
+                  --manifest out/manifest.json --manifest reshare/manifest-2.json \
+                  --plan reshare.toml";
+    said += &at_a_terminal(&dta, verify, &[]);
 
     // The next reshare goes by mail, from the set just created to the same two holders.
     plan.write();
     let share = |number: u8| plan.share(number).display().to_string();
     let first = share(1);
     let second = share(2);
-    let at_the_desk = |more: &[&str]| {
-        let arguments = [&["ceremony", "reshare"], more, &["--socket", &socket]].concat();
+    let at_the_desk = |more: &str| {
+        let arguments = format!("ceremony reshare {more} --socket {socket:?}");
         at_a_terminal(&dta, &arguments, &[])
     };
-    said += &at_the_desk(&["reshare.toml", "--open", "--minutes", "1440"]);
-    said += &at_the_desk(&["--request", "--out", "request.txt"]);
+    said += &at_the_desk("reshare.toml --open --minutes 1440");
+    said += &at_the_desk("--request --out request.txt");
     for (share, key, name) in [(&first, &old, "one"), (&second, &new, "two")] {
         let answer = format!("{name}.txt");
-        let remote = [
-            "--remote",
-            "request.txt",
-            "--share",
-            share,
-            "--holder-key",
-            key,
-            "--out",
-            name,
-            "--answer",
-            &answer,
-        ];
         let answers = [
             ("Passphrase for", PASSPHRASE),
             ("Continue? [y/N]", "y"),
             ("PIN: ", ""),
         ];
-        said += &at_a_terminal(&dta, &[&reshare[..], &remote].concat(), &answers);
+        said += &at_a_terminal(
+            &dta,
+            &format!(
+                "{reshare} --remote request.txt --share {share:?} --holder-key {key:?} \
+                 --out {name:?} --answer {answer:?}"
+            ),
+            &answers,
+        );
     }
-    said += &at_the_desk(&["--submit", "one.txt"]);
-    said += &at_the_desk(&["--submit", "two.txt"]);
-    said += &at_the_desk(&["--commit", "--out", "done"]);
+    said += &at_the_desk("--submit one.txt");
+    said += &at_the_desk("--submit two.txt");
+    said += &at_the_desk("--commit --out done");
     let shortened = said
         .replace(&directory, "")
         .replace("new-holders/", "")

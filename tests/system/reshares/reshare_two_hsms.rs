@@ -144,7 +144,7 @@ fn after_a_reshare_with_two_hsms_each_opens_the_new_set_and_neither_the_old_one(
     assert_eq!(pair.dta.status()["owed"], serde_json::Value::Null);
     assert_eq!(pair.destroyed("superseded").len(), 2);
 
-    pair.dta.operator(&["lock"]).ok();
+    pair.dta.operator("lock").ok();
     Reshare::again(&pair.dta, 2, 3).unlock(&[1, 3]);
     customer.pin_again(&[&pair.dta], "");
     // The first HSM burns down.
@@ -179,7 +179,7 @@ fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
     plan.write();
     let path = pair.dta.arg("reshare.toml");
     pair.dta
-        .operator(&["ceremony", "reshare", &path, "--open", "--minutes", "60"])
+        .operator(&format!("ceremony reshare {path:?} --open --minutes 60"))
         .ok();
     assert_eq!(seal_keys(&pair.second), 2);
     pair.second.kill();
@@ -193,11 +193,11 @@ fn a_second_hsm_that_is_away_is_named_and_nothing_is_changed() {
     };
     refused(pair.dta.dta(&plan.arguments()));
     assert_eq!(pair.epoch(), 1);
-    pair.dta.operator(&["ceremony", "reshare", "--abort"]).ok();
+    pair.dta.operator("ceremony reshare --abort").ok();
     assert_eq!(seal_keys(&pair.dta.hsm), 1, "the new key is gone again");
     pair.second.start_with(process::dta()).unwrap();
     wait_for("cleared up", || seal_keys(&pair.second) == 1);
-    pair.dta.operator(&["lock"]).ok();
+    pair.dta.operator("lock").ok();
     pair.dta.unlock(&[2, 3]);
     assert_eq!(pair.destroyed("uncommitted").len(), 2);
 }
@@ -271,7 +271,7 @@ fn what_a_second_hsm_missed_is_owed_and_said_until_it_is_back() {
             (&owed[0]["hsm"], &owed[0]["label"]),
             (&serial.as_str().into(), &label.as_str().into())
         );
-        let said = flat(&pair.dta.operator(&["status"]).ok());
+        let said = flat(&pair.dta.operator("status").ok());
         let wanted = format!("on HSM {label}, serial {serial}, is not destroyed yet");
         assert!(said.contains(&wanted), "{said}");
     }
@@ -341,7 +341,7 @@ fn a_d_ta_whose_hsm_is_away_at_the_start_finds_out_later_which_node_it_is() {
             .authority_log()
             .contains("identified this node from the HSM in use")
     );
-    let list = pair.dta.operator(&["hsm", "list", "--json"]).ok();
+    let list = pair.dta.operator("hsm list --json").ok();
     let list: serde_json::Value = serde_json::from_str(&list).unwrap();
     assert_eq!(list["hsms"][1]["node"], node.as_str());
     assert_eq!(list["hsms"][1]["in_use"], true, "{list}");

@@ -271,7 +271,7 @@ fn a_person_is_asked_before_a_reshare_while_the_copy_is_failing() {
             environment: &[],
             term: "dumb",
         };
-        let mut terminal = Pty::start(place, &Vec::from_iter(line.split(' ')));
+        let mut terminal = Pty::start(place, line);
         terminal.expect("The off-site backup lacks the latest change");
         terminal.answer("Reshare all the same?", "no");
         assert_eq!(terminal.end().code, 4);

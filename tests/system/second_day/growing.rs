@@ -193,7 +193,7 @@ fn three_answers_make_a_group_at_once_and_an_operator_joins_only_those_whose_wor
         environment: &[("DTA_SOCKET", socket.to_str().unwrap())],
         term: "dumb",
     };
-    let mut attended = Pty::start(place, &["customer", "join", "localhost"]);
+    let mut attended = Pty::start(place, "customer join localhost");
     attended.expect(&Vec::from_iter(own.split(' ').take(6)).join(" "));
     for (name, typed) in [
         ("west", &of_west),

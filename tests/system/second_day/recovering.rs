@@ -167,7 +167,7 @@ fn enter_keeps_the_approvers_in_a_recovery_on_an_empty_machine() {
         let line = format!(
             "restore {source} --root . --new-hsm --without-pins --tls-key ../east/etc/dta/east/tls.key"
         );
-        let mut terminal = Pty::start(place, &Vec::from_iter(line.split(' ')));
+        let mut terminal = Pty::start(place, &line);
         terminal.answer("Restore it? [y/N]", "y");
         terminal
     };

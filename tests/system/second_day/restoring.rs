@@ -225,7 +225,7 @@ fn a_customer_accepts_only_a_new_log_for_which_there_is_a_reason_and_keeps_the_o
     };
     // The person sees what the question is about, wherever standard output goes.
     let output = fs::File::create(world.path().join("output")).ok();
-    let mut declined = Pty::start_into(place, &["request", "accept-log"], output);
+    let mut declined = Pty::start_into(place, "request accept-log", output);
     declined
         .expect("says that it was restored")
         .expect(&format!("{seen} entries"));
@@ -623,7 +623,7 @@ fn a_login_takes_its_database_alone_a_key_that_is_never_shown_and_a_new_postgres
         environment: &[],
         term: "dumb",
     };
-    let mut pasted = Pty::start(place, &["restore", folder, "--check"]);
+    let mut pasted = Pty::start(place, &format!("restore {folder:?} --check"));
     pasted
         .answer("(not shown): ", &key[..70])
         .expect("mistyped");
@@ -730,7 +730,7 @@ fn a_restore_that_lacks_something_or_is_killed_is_finished_by_the_same_command()
         term: "dumb",
     };
     east.sh("cp ../east-shares/*.share .").ok();
-    let mut attended = Pty::start(place, &["restore", "../east-kept/folder", "--root", "."]);
+    let mut attended = Pty::start(place, "restore ../east-kept/folder --root .");
     attended
         .answer("Is every other one off for good? [y/N] ", "y")
         .answer("next holder: ", "../east.holder")

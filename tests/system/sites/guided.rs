@@ -283,7 +283,7 @@ fn attended(root: &Path, line: &str) -> Pty {
         ],
         term: "dumb",
     };
-    Pty::start(place, &Vec::from_iter(line.split(' ')))
+    Pty::start(place, line)
 }
 
 /// Gives the login's request up, and writes another with the same key to the file `request`.

@@ -13,19 +13,10 @@ use crate::common::process::{Ran, Server, children_of, dta, free_port, run, wait
 use crate::common::{PASSPHRASE, write_private};
 
 fn setup(root: &Path, port: u16) -> Ran {
-    run(
-        &[
-            "setup",
-            "east",
-            "--public-authority",
-            &format!("localhost:{port}"),
-            "--softhsm",
-            "--self-signed",
-            "--root",
-            root.to_str().unwrap(),
-        ],
-        &[],
-    )
+    let line = format!(
+        "setup east --public-authority localhost:{port} --softhsm --self-signed --root {root:?}"
+    );
+    run(&line, &[])
 }
 
 pub fn command(root: &Path, line: &str) -> Command {

@@ -47,8 +47,9 @@ pub(crate) fn metrics_under(heading: &str) -> BTreeSet<String> {
 fn worked(name: &str) -> Watched {
     let site = Watched::new(name);
     assert_eq!(site.ask(), 200);
+    let identity = new_identity();
     site.customer
-        .request(&["time-permit", "--identity", &new_identity(), "--days", "2"])
+        .request(&format!("time-permit --identity {identity:?} --days 2"))
         .ok();
     assert_eq!(
         site.customer
@@ -57,13 +58,13 @@ fn worked(name: &str) -> Watched {
         "malformed"
     );
     site.dta
-        .operator(&["backup", "--out", &site.dta.arg("backup")])
+        .operator(&format!("backup --out {:?}", site.dta.arg("backup")))
         .ok();
     site
 }
 
 fn lock(site: &Watched) {
-    site.dta.operator(&["lock"]).ok();
+    site.dta.operator("lock").ok();
     site.all_say(Some("sealed"));
 }
 
@@ -214,7 +215,7 @@ fn without_checkpoints_every_probe_fails_and_a_customer_can_still_revoke() {
     site.is_blocked("unsigned");
     assert_eq!(site.metric("dta_hsm_up"), [0.0]);
     site.customer
-        .request(&["revoke", "--identity", &new_identity()])
+        .request(&format!("revoke --identity {:?}", new_identity()))
         .ok();
     site.dta
         .hsm

@@ -22,7 +22,7 @@ fn a_short_pause_is_taken_over_and_a_long_one_takes_an_operators_word() {
     }
     assert!(
         site.dta
-            .operator(&["clock", "confirm"])
+            .operator("clock confirm")
             .ok()
             .starts_with("nothing to confirm")
     );
@@ -30,7 +30,7 @@ fn a_short_pause_is_taken_over_and_a_long_one_takes_an_operators_word() {
     assert!(site.is_blocked("clock-fault").contains("dta clock confirm"));
     assert!(
         site.dta
-            .operator(&["clock", "confirm"])
+            .operator("clock confirm")
             .ok()
             .starts_with("confirmed")
     );
@@ -49,10 +49,10 @@ fn a_start_with_a_clock_that_was_a_year_ahead_is_mended_once_and_for_good() {
     site.issues();
     site.dta.set_clock(0);
     site.is_blocked("clock-fault");
-    site.dta.operator(&["clock", "confirm"]).ok();
+    site.dta.operator("clock confirm").ok();
     site.issues();
     // The client remembers the response key from a year in the future, and must still accept the next one.
-    let ask = ["client-share", "--identity", &new_identity()];
+    let ask = format!("client-share --identity {:?}", new_identity());
     site.customer.request(&ask).ok();
     site.survives_a_restart();
     site.customer.request(&ask).ok();
@@ -80,7 +80,7 @@ fn a_request_is_not_served_again_after_the_clock_went_back() {
     for then in [request.created + 3_600, request.created] {
         site.dta
             .set_clock(then.cast_signed() - crate::common::customer::now().cast_signed());
-        site.dta.operator(&["clock", "confirm"]).ok();
+        site.dta.operator("clock confirm").ok();
         site.issues();
     }
     assert_eq!(
@@ -104,7 +104,7 @@ fn a_clock_that_differs_from_those_of_several_customers_is_said() {
     }
     let said = "s behind the clocks of most customers";
     wait_for("the warning", || {
-        site.dta.operator(&["status"]).stdout.contains(said)
+        site.dta.operator("status").stdout.contains(said)
     });
     wait_for("the metrics", || {
         matches!(

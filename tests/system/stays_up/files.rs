@@ -55,9 +55,7 @@ fn a_database_that_is_moved_cut_or_removed_blocks_issuing_and_can_be_saved() {
     for file in [&database, &database.with_extension("db-wal")] {
         fs::rename(file, &aside).unwrap();
         assert!(site.is_blocked("state-displaced").contains("move it back"));
-        site.dta
-            .operator(&["customer", "suspend", "acme"])
-            .failed(7);
+        site.dta.operator("customer suspend acme").failed(7);
         fs::rename(&aside, file).unwrap();
         site.issues();
     }
@@ -75,10 +73,8 @@ fn a_database_that_is_moved_cut_or_removed_blocks_issuing_and_can_be_saved() {
 
     fs::remove_file(&database).unwrap();
     site.is_blocked("state-displaced");
-    let saved = site
-        .dta
-        .operator(&["backup", "--out", &site.dta.arg("saved.backup")])
-        .ok();
+    let out = site.dta.arg("saved.backup");
+    let saved = site.dta.operator(&format!("backup --out {out:?}")).ok();
     assert!(saved.contains("customers    1,"), "{saved}");
 }
 

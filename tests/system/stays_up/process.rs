@@ -38,7 +38,7 @@ fn a_log_that_is_full_ended_or_hangs_costs_only_its_lines() {
     for log in logs {
         let mut site = logging_to("deaf", log);
         site.issues();
-        site.dta.operator(&["lock"]).ok();
+        site.dta.operator("lock").ok();
         assert_eq!(site.entries("locked").len(), 1);
         site.authority().signal(Signal::TERM);
         assert_eq!(site.dta.authority.as_mut().unwrap().wait_for_end(), 0);
@@ -184,8 +184,8 @@ fn limits_that_are_too_low_are_said_at_the_start() {
 fn a_status_ends_although_the_authority_or_its_hsm_is_frozen() {
     let site = Watched::new("frozen");
     let status = || {
-        site.dta
-            .dta(&["status", "--socket", &site.dta.arg("operator.sock")])
+        let socket = site.dta.arg("operator.sock");
+        site.dta.dta(&format!("status --socket {socket:?}"))
     };
     site.authority().signal(Signal::STOP);
     wait_for("its refusal", || {
@@ -210,7 +210,7 @@ fn idle_connections_keep_no_operator_and_no_scrape_out() {
         )
     };
     let _idle: Vec<_> = (0..100).map(idle).collect();
-    site.dta.operator(&["lock"]).ok();
+    site.dta.operator("lock").ok();
     site.all_say(Some("sealed"));
 }
 

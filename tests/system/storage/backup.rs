@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use test_support::kills::{Kills, kill_after};
 
-use crate::ceremonies::three_sets::here;
+use crate::ceremonies::ceremony_flow::here;
+use crate::common::arguments::{IntoArguments, to_line};
 use crate::common::customer::{Customer, new_identity};
 use crate::common::golden::golden;
 use crate::common::process::Ran;
@@ -15,25 +16,22 @@ use crate::common::{Dta, copy_directory};
 use crate::reshares::reshare_room::Reshare;
 
 pub(crate) fn backup(dta: &Dta, name: &str) -> Ran {
-    dta.operator(&["backup", "--out", &dta.arg(name)])
+    dta.operator(&format!("backup --out {:?}", dta.arg(name)))
 }
 
 /// The arguments of `dta ceremony restore` into `state`.
-pub(crate) fn restore_arguments(dta: &Dta, backup: &str, more: &[&str]) -> Vec<String> {
-    let mut arguments: Vec<String> = ["ceremony", "restore", "--backup"].map(String::from).into();
-    arguments.push(dta.arg(backup));
-    for (flag, value) in [
-        ("--state-dir", dta.arg("state")),
-        ("--hsm-config", dta.hsm.config_path().display().to_string()),
-        ("--anchor-dir", dta.arg("anchor")),
-    ] {
-        arguments.extend([flag.to_owned(), value]);
-    }
-    arguments.extend(more.iter().map(|word| (*word).to_owned()));
-    arguments
+pub(crate) fn restore_arguments(dta: &Dta, backup: &str, more: impl IntoArguments) -> Vec<String> {
+    let [backup, state, anchor] = [backup, "state", "anchor"].map(|name| dta.path(name));
+    let hsm = dta.hsm.config_path();
+    let more = to_line(more);
+    format!(
+        "ceremony restore --backup {backup:?} --state-dir {state:?} --hsm-config {hsm:?} \
+         --anchor-dir {anchor:?} {more}"
+    )
+    .into_arguments()
 }
 
-pub(crate) fn restore(dta: &Dta, backup: &str, more: &[&str]) -> Ran {
+pub(crate) fn restore(dta: &Dta, backup: &str, more: impl IntoArguments) -> Ran {
     dta.dta(&restore_arguments(dta, backup, more))
 }
 
@@ -90,7 +88,7 @@ fn a_backup_is_one_private_file_that_says_what_it_is_and_is_logged() {
     assert!(said.contains("exists"), "{said}");
 
     let file = dta.arg("one.backup");
-    let shown = dta.dta(&["backup", "inspect", &file, "--json"]).ok();
+    let shown = dta.dta(&format!("backup inspect {file:?} --json")).ok();
     let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
     assert_eq!(shown["authority_id"], dta.authority_id());
     assert_eq!(shown["customers"][0]["name"], "acme");
@@ -104,11 +102,11 @@ fn a_backup_is_one_private_file_that_says_what_it_is_and_is_logged() {
     bytes[middle] ^= 1;
     std::fs::write(dta.path("bad.backup"), &bytes).unwrap();
     let said = dta
-        .dta(&["backup", "inspect", &dta.arg("bad.backup")])
+        .dta(&format!("backup inspect {:?}", dta.arg("bad.backup")))
         .failed(4);
     assert!(said.contains("it is damaged"), "{said}");
 
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     backup(&dta, "sealed.backup").failed(3);
     assert!(!dta.path("sealed.backup").exists());
 }
@@ -125,33 +123,23 @@ mod smoke {
         let socket = dta.arg("operator.sock");
         let made = here(
             &dta,
-            &["backup", "--out", "one.backup", "--socket", &socket],
+            &format!("backup --out one.backup --socket {socket:?}"),
         );
         let mut said = format!("$ dta backup --out one.backup\n{}\n", made.ok());
         lose_the_disk(&mut dta);
 
         let audit = dta.arg("saved");
         let hsm = dta.hsm.config_path().display().to_string();
-        let words = [
-            "ceremony",
-            "restore",
-            "--backup",
-            "one.backup",
-            "--state-dir",
-            "state",
-            "--hsm-config",
-            &hsm,
-            "--audit",
-            "saved",
-            "--anchor-dir",
-            "anchor",
-        ];
+        let words = format!(
+            "ceremony restore --backup one.backup --state-dir state --hsm-config {hsm:?} \
+             --audit saved --anchor-dir anchor"
+        );
         let restored = here(&dta, &words).ok();
         assert_plain(&restored);
-        let words = words.join(" ").replace(&hsm, "hsm.toml");
+        let words = words.into_arguments().join(" ").replace(&hsm, "hsm.toml");
         said.push_str(&format!("$ dta {words}\n{restored}"));
         golden("restore.txt", &without_sizes(&said));
-        let said = restore(&dta, "one.backup", &["--audit", &audit]).failed(6);
+        let said = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
         assert!(said.contains("is not empty"), "{said}");
         dta.start_authority();
         assert_eq!(dta.status()["state"], "sealed");
@@ -175,7 +163,7 @@ fn changes_after_the_backup_are_named_and_given_up_only_when_told() {
     let later = Customer::of(&[&dta], "latecomer");
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    let said = restore(&dta, "one.backup", &["--audit", &audit]).failed(6);
+    let said = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
     for wanted in [
         "customer-added latecomer",
         "master-key-created latecomer k1",
@@ -185,7 +173,7 @@ fn changes_after_the_backup_are_named_and_given_up_only_when_told() {
         assert!(said.contains(wanted), "{wanted}: {said}");
     }
     assert!(!dta.path("state").exists(), "nothing is left");
-    let accepted = ["--audit", &audit, "--accept-older"];
+    let accepted = format!("--audit {audit:?} --accept-older");
     let said = restore(&dta, "one.backup", &accepted).ok();
     assert!(said.contains("customer-added latecomer"), "{said}");
     dta.start_authority();
@@ -206,7 +194,7 @@ fn a_lost_log_is_begun_anew_and_its_first_entry_commits_to_the_lost_one() {
     lose_the_disk(&mut dta);
     let anchored = std::fs::read_dir(dta.path("anchor")).unwrap().next();
     let anchored = std::fs::read_to_string(anchored.unwrap().unwrap().path()).unwrap();
-    let said = restore(&dta, "one.backup", &["--log-is-lost"]).ok();
+    let said = restore(&dta, "one.backup", "--log-is-lost").ok();
     assert!(said.contains("started a new audit log"), "{said}");
     dta.start_authority();
     // The operators have told the holders that the log they were shown is lost.
@@ -236,18 +224,18 @@ fn without_log_or_word_of_it_or_with_anothers_nothing_is_restored() {
     let mut dta = Dta::unlocked("strict");
     backup(&dta, "one.backup").ok();
     lose_the_disk(&mut dta);
-    restore(&dta, "one.backup", &[]).failed(2);
+    restore(&dta, "one.backup", "").failed(2);
     let other = Dta::unlocked("other");
     let audit = other.arg("state/audit");
-    let said = restore(&dta, "one.backup", &["--audit", &audit]).failed(6);
+    let said = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(6);
     assert!(said.contains("in use"), "{said}");
     copy_directory(&other.path("state/audit"), &dta.path("foreign"));
     let audit = dta.arg("foreign");
-    let said = restore(&dta, "one.backup", &["--audit", &audit]).failed(4);
+    let said = restore(&dta, "one.backup", &format!("--audit {audit:?}")).failed(4);
     assert!(said.contains("the audit log does not verify"), "{said}");
     let hsm = other.hsm.config_path().display().to_string();
     let (name, value) = other.hsm.environment();
-    let mut arguments = restore_arguments(&dta, "one.backup", &["--log-is-lost"]);
+    let mut arguments = restore_arguments(&dta, "one.backup", "--log-is-lost");
     let at = arguments.iter().position(|word| word == "--hsm-config");
     arguments[at.unwrap() + 1] = hsm;
     let pair = (name.to_str().unwrap(), value.to_str().unwrap());
@@ -269,7 +257,7 @@ fn a_backup_from_before_a_reshare_is_refused_and_one_after_it_restored() {
     backup(&dta, "after.backup").ok();
     dta.authority.as_mut().unwrap().terminate();
     std::fs::rename(dta.path("state"), dta.path("lost")).unwrap();
-    let said = restore(&dta, "before.backup", &["--log-is-lost"]).failed(4);
+    let said = restore(&dta, "before.backup", "--log-is-lost").failed(4);
     for wanted in [
         "the backup is from epoch 1, but the token is at epoch 2",
         "made before a reshare",
@@ -278,7 +266,7 @@ fn a_backup_from_before_a_reshare_is_refused_and_one_after_it_restored() {
         assert!(said.contains(wanted), "{wanted}: {said}");
     }
     let audit = dta.arg("lost/audit");
-    restore(&dta, "after.backup", &["--audit", &audit]).ok();
+    restore(&dta, "after.backup", &format!("--audit {audit:?}")).ok();
     dta.start_authority();
     Reshare::again(&dta, 2, 3).unlock(&[1, 3]);
     assert_eq!(acme.client_share(&dta, &new_identity()).status, 200);
@@ -293,7 +281,7 @@ fn a_restore_killed_at_any_moment_leaves_no_d_ta_or_a_whole_one() {
     backup(&dta, "one.backup").ok();
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    let arguments = restore_arguments(&dta, "one.backup", &["--audit", &audit]);
+    let arguments = restore_arguments(&dta, "one.backup", &format!("--audit {audit:?}"));
     let mut kills = Kills::within(Duration::from_millis(400));
     while let Some(delay) = kills.next() {
         let (name, value) = dta.hsm.environment();

@@ -1,34 +1,30 @@
 //! Backups of a D-TA with several HSMs: any HSM of its manifest restores it, whichever node made the backup or signed the log.
 
-use std::process::{Command, Stdio};
-
 use hsm::harness::SoftHsm;
 
+use crate::common::arguments::IntoArguments;
 use crate::common::customer::{Customer, new_identity};
-use crate::common::process::{self, Ran};
+use crate::common::process::Ran;
 use crate::common::{Dta, copy_directory};
 use crate::reshares::reshare_two_hsms::started_hsm;
 
 /// `dta ceremony restore` of `one.backup` through this HSM.
-fn restore(dta: &Dta, hsm: &SoftHsm, more: &[&str]) -> Ran {
-    let mut arguments: Vec<String> = ["ceremony", "restore"].map(String::from).into();
-    for (flag, value) in [
-        ("--backup", dta.arg("one.backup")),
-        ("--state-dir", dta.arg("state")),
-        ("--hsm-config", hsm.config_path().display().to_string()),
-        ("--anchor-dir", dta.arg("anchor")),
-    ] {
-        arguments.extend([flag.to_owned(), value]);
-    }
-    arguments.extend(more.iter().map(|word| (*word).to_owned()));
-    let (name, value) = hsm.environment();
-    let mut command = Command::new(process::dta());
-    command.args(&arguments).env(name, value);
-    command.stdin(Stdio::null()).output().unwrap().into()
+fn restore(dta: &Dta, hsm: &SoftHsm, more: impl IntoArguments) -> Ran {
+    let [backup, state, anchor] = ["one.backup", "state", "anchor"].map(|name| dta.path(name));
+    let config = hsm.config_path();
+
+    let mut command = dta.command(&format!(
+        "ceremony restore --backup {backup:?} --state-dir {state:?} --hsm-config {config:?} \
+         --anchor-dir {anchor:?}"
+    ));
+    command
+        .args(more.into_arguments())
+        .envs([hsm.environment()]);
+    command.output().unwrap().into()
 }
 
 fn backup(dta: &Dta) {
-    dta.operator(&["backup", "--out", &dta.arg("one.backup")])
+    dta.operator(&format!("backup --out {:?}", dta.arg("one.backup")))
         .ok();
 }
 
@@ -58,7 +54,7 @@ fn a_d_ta_whose_disk_and_hsm_burn_is_restored_with_its_second_hsm() {
     std::fs::remove_dir_all(dta.hsm.token_directory()).unwrap();
 
     let audit = dta.arg("saved");
-    let said = restore(&dta, &second, &["--audit", &audit]).ok();
+    let said = restore(&dta, &second, &format!("--audit {audit:?}")).ok();
     assert!(said.contains("[6/6]"), "{said}");
     dta.use_hsm(&second.socket());
     dta.start_authority();
@@ -82,18 +78,20 @@ fn a_log_that_the_second_hsm_signed_is_taken_over_and_begun_anew_with_the_first(
     lose_the_disk(&mut dta);
 
     let audit = dta.arg("saved");
-    restore(&dta, &dta.hsm, &["--audit", &audit]).ok();
+    restore(&dta, &dta.hsm, &format!("--audit {audit:?}")).ok();
     std::fs::remove_dir_all(dta.path("state")).unwrap();
-    let said = restore(&dta, &dta.hsm, &["--log-is-lost"]).ok();
+    let said = restore(&dta, &dta.hsm, "--log-is-lost").ok();
     assert!(said.contains("started a new audit log"), "{said}");
     let socket = dta.hsm.socket();
     dta.use_hsm(&socket);
     dta.start_authority();
     for number in 2..=3 {
         let key = dta.holder_key(number).display().to_string();
-        let forget = ["holder", "forget-log", "--authority", dta.authority_id()];
-        dta.dta(&[&forget[..], &["--holder-key", &key]].concat())
-            .ok();
+        dta.dta(&format!(
+            "holder forget-log --authority {:?} --holder-key {key:?}",
+            dta.authority_id()
+        ))
+        .ok();
     }
     dta.unlock(&[2, 3]);
     acme.pin_again(&[&dta], "");
@@ -112,19 +110,12 @@ fn a_backup_from_before_a_change_of_hsms_is_refused_by_restore_and_by_a_drill_wi
     let key = dta.holder_key(1);
     let share = share.display().to_string();
     let key = key.display().to_string();
+    let passphrase_file = dta.arg("passphrase");
     let said = dta
-        .operator(&[
-            "ceremony",
-            "drill",
-            "--backup",
-            &file,
-            "--share",
-            &share,
-            "--holder-key",
-            &key,
-            "--passphrase-file",
-            &dta.arg("passphrase"),
-        ])
+        .operator(&format!(
+            "ceremony drill --backup {file:?} --share {share:?} --holder-key {key:?} \
+             --passphrase-file {passphrase_file:?}"
+        ))
         .failed(6);
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
@@ -133,7 +124,7 @@ fn a_backup_from_before_a_change_of_hsms_is_refused_by_restore_and_by_a_drill_wi
     );
     lose_the_disk(&mut dta);
     let audit = dta.arg("saved");
-    let said = restore(&dta, &dta.hsm, &["--audit", &audit]).failed(4);
+    let said = restore(&dta, &dta.hsm, &format!("--audit {audit:?}")).failed(4);
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
         said.contains("the backup was made before an HSM was added or removed"),

@@ -90,7 +90,7 @@ fn signed_size(dta: &Dta) -> u64 {
 #[test]
 fn a_made_up_shard_opened_brings_neither_an_older_registry_nor_other_approvers() {
     let (mut dta, _acme) = with_older_copy("shard");
-    dta.operator(&["customer", "suspend", "acme"]).ok();
+    dta.operator("customer suspend acme").ok();
     stop(&mut dta);
     let journal = fs::read(dta.path("state/audit/journal")).unwrap();
     for (generation, transcript) in [(2, json!("7a".repeat(32))), (1, Value::Null)] {
@@ -175,14 +175,15 @@ fn the_registry_of_a_lost_disk_is_refused_although_its_number_fits() {
     backup(&dta, "lost.backup").ok();
     stop(&mut dta);
     fs::rename(dta.path("state"), dta.path("lost")).unwrap();
+    let audit = dta.arg("lost/audit");
     restore(
         &dta,
         "early.backup",
-        &["--audit", &dta.arg("lost/audit"), "--accept-older"],
+        &format!("--audit {audit:?} --accept-older"),
     )
     .ok();
     restart(&mut dta);
-    dta.operator(&["customer", "suspend", "acme"]).ok();
+    dta.operator("customer suspend acme").ok();
     stop(&mut dta);
     fs::copy(dta.path("lost/state.db"), dta.path("state/state.db")).unwrap();
     assert_refuses(
@@ -192,7 +193,11 @@ fn the_registry_of_a_lost_disk_is_refused_although_its_number_fits() {
 
     // That disk's backup does not pass for the latest either.
     fs::rename(dta.path("state"), dta.path("second")).unwrap();
-    let said = restore(&dta, "lost.backup", &["--audit", &dta.arg("second/audit")]);
+    let said = restore(
+        &dta,
+        "lost.backup",
+        &format!("--audit {:?}", dta.arg("second/audit")),
+    );
     assert_says(&said.failed(6), "customer-suspended acme");
 }
 
@@ -241,7 +246,7 @@ fn the_log_that_was_lost_does_not_come_back_in_place_of_the_new_one() {
     let (mut dta, _acme) = with_older_copy("anew");
     backup(&dta, "one.backup").ok();
     lose_the_disk(&mut dta);
-    restore(&dta, "one.backup", &["--log-is-lost"]).ok();
+    restore(&dta, "one.backup", "--log-is-lost").ok();
     start_twice(&mut dta, |dta| assert_eq!(dta.status()["state"], "sealed"));
     put_back_both_disks(&dta);
     assert_refuses(&dta, "on the HSM");
@@ -268,7 +273,7 @@ fn a_manifest_cut_from_the_chain_is_noticed_without_the_hsm() {
 fn a_change_is_answered_under_a_checkpoint_and_without_the_hsm_only_restrictions_are_made() {
     let mut dta = Dta::unlocked("covered");
     let acme = Customer::of(&[&dta], "acme");
-    dta.operator(&["customer", "rotate", "acme"]).ok();
+    dta.operator("customer rotate acme").ok();
     let signed = signed_size(&dta);
     let rotated = last(&dta, "master-key-created");
     assert!(signed > rotated["index"].as_u64().unwrap());
@@ -279,11 +284,11 @@ fn a_change_is_answered_under_a_checkpoint_and_without_the_hsm_only_restrictions
     );
 
     dta.hsm.kill();
-    acme.request(&["revoke", "--identity", &new_identity()])
+    acme.request(&format!("revoke --identity {:?}", new_identity()))
         .ok();
-    dta.operator(&["customer", "suspend", "acme"]).ok();
+    dta.operator("customer suspend acme").ok();
     assert_says(
-        &dta.operator(&["customer", "resume", "acme"]).failed(5),
+        &dta.operator("customer resume acme").failed(5),
         "nothing was changed",
     );
 

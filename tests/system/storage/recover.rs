@@ -1,13 +1,13 @@
 //! The HSM is lost: the same D-TA on another token, from a backup and its domain set.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use ceremony::keys::HolderSecrets;
 use ceremony::keys::passphrase::Passphrase;
 use hsm::harness::SoftHsm;
 
 use crate::ceremonies::share_objects::with_a_scanner;
+use crate::common::arguments::{IntoArguments, to_line};
 use crate::common::customer::{Customer, new_identity};
 use crate::common::golden::golden;
 use crate::common::process::{Ran, dta};
@@ -72,16 +72,9 @@ impl Red {
         write_holder(&secrets, &self.dta.path("."), &passphrase);
     }
 
-    fn here(&self, arguments: &[String], token: &SoftHsm) -> Ran {
-        let (name, value) = token.environment();
-        Command::new(dta())
-            .args(arguments)
-            .current_dir(self.dta.path("."))
-            .env(name, value)
-            .stdin(Stdio::null())
-            .output()
-            .unwrap()
-            .into()
+    fn here(&self, arguments: impl IntoArguments, token: &SoftHsm) -> Ran {
+        let mut command = self.dta.command(arguments);
+        command.envs([token.environment()]).output().unwrap().into()
     }
 
     /// A set's share file, by its index in the manifest.
@@ -121,7 +114,7 @@ impl Red {
 
     /// Writes a plan for the spare token that succeeds the backup's manifest.
     pub fn write_recovery_plan(&self, backup: &str) {
-        let inspect = ["backup", "inspect", backup, "--json"].map(String::from);
+        let inspect = format!("backup inspect {backup:?} --json");
         let shown = self.here(&inspect, &self.dta.hsm).ok();
         let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
         let hash = shown["manifest_hash"].as_str().unwrap();
@@ -133,37 +126,20 @@ impl Red {
         std::fs::write(self.dta.path("recover.toml"), plan).unwrap();
     }
 
-    pub fn recover(&self, shares: &[String], more: &[&str]) -> Ran {
-        let config = self.spare.config_path().display().to_string();
-        let mut arguments: Vec<String> = [
-            "ceremony",
-            "recover",
-            "recover.toml",
-            "--backup",
-            "one.backup",
-            "--state-dir",
-            "state",
-            "--out",
-            "recovery",
-            "--hsm-config",
-            &config,
-        ]
-        .map(String::from)
-        .into();
-        arguments.extend(more.iter().map(|word| (*word).to_owned()));
+    pub fn recover(&self, shares: &[String], more: impl IntoArguments) -> Ran {
+        let config = self.spare.config_path();
+        let more = to_line(more);
+        let mut line = format!(
+            "ceremony recover recover.toml --backup one.backup --state-dir state --out recovery \
+             --hsm-config {config:?} {more}"
+        );
         for share in shares {
-            arguments.extend(["--share".to_owned(), share.clone()]);
+            line += &format!(" --share {share:?}");
         }
-        for number in 1..=2 {
-            let key = self.dta.holder_key(number).display().to_string();
-            let passphrase = self.dta.arg("passphrase");
-            arguments.extend(["--holder-key".to_owned(), key]);
-            arguments.extend(["--passphrase-file".to_owned(), passphrase]);
-        }
-        for holder in ["fred", "hans"] {
-            arguments.extend(self.key_arguments(holder));
-        }
-        self.here(&arguments, &self.spare)
+
+        let keys = self.dta.key_flags(1..=2);
+        let [fred, hans] = ["fred", "hans"].map(|holder| to_line(&self.key_arguments(holder)));
+        self.here(&format!("{line} {keys} {fred} {hans}"), &self.spare)
     }
 
     /// The spare token's process, and the authority in front of it, unlocked with the shares in `out`.
@@ -213,7 +189,7 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
         .collect();
     assert!(created[0]["escrow"].is_string(), "{created:#?}");
     let out = red.dta.arg("one.backup");
-    red.dta.operator(&["backup", "--out", &out]).ok();
+    red.dta.operator(&format!("backup --out {out:?}")).ok();
     red.dta.authority.as_mut().unwrap().terminate();
     red.dta.hsm.kill();
     std::fs::rename(red.dta.path("state"), red.dta.path("lost")).unwrap();
@@ -221,9 +197,9 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
 
     red.write_recovery_plan("one.backup");
     let wrong = [red.share("unlock", 1), red.share("domain", 1)];
-    let said = red.recover(&wrong, &[]).failed(2);
+    let said = red.recover(&wrong, "").failed(2);
     assert!(said.contains("or --without-pins"), "{said}");
-    let said = red.recover(&wrong, &["--without-pins"]).failed(4);
+    let said = red.recover(&wrong, "--without-pins").failed(4);
     assert!(
         said.contains("the key of red-holder-1 does not belong to any holder of this domain set"),
         "{said}"
@@ -236,30 +212,19 @@ fn a_d_ta_that_lost_its_hsm_issues_the_same_shares_from_another_token() {
 
     // fred has only a paper copy.
     let shares = [red.onto_paper("fred", 1), red.share("domain", 3)];
-    let ran = red.recover(&shares, &["--pins", "acme.toml"]);
+    let ran = red.recover(&shares, "--pins acme.toml");
     assert_plain(&ran.stdout);
     assert_plain(&ran.stderr);
-    let verify: Vec<String> = [
-        "ceremony",
-        "verify",
-        "--transcript",
-        "recovery/transcript.json",
-        "--manifest",
-        "recovery/manifest.json",
-        "--plan",
-        "recover.toml",
-        "--vkey",
-        "recovery/authority.vkey",
-    ]
-    .map(String::from)
-    .into();
+    let verify = "ceremony verify --transcript recovery/transcript.json \
+                  --manifest recovery/manifest.json --plan recover.toml \
+                  --vkey recovery/authority.vkey";
     let said = format!(
         "$ dta ceremony recover recover.toml --backup one.backup --state-dir state --out recovery --hsm-config hsm.toml \
          --pins acme.toml --share FILE --share FILE\n{}\n\
          $ dta ceremony verify --transcript recovery/transcript.json --manifest recovery/manifest.json --plan recover.toml \
          --vkey recovery/authority.vkey\n{}",
         ran.ok(),
-        red.here(&verify, &red.spare).ok()
+        red.here(verify, &red.spare).ok()
     );
     golden("recover.txt", &without_times(&said));
 
@@ -293,6 +258,6 @@ fn without_times(said: &str) -> String {
 fn assert_still_whole(dta: &Dta, lost: &Path) {
     let log = lost.join("audit").display().to_string();
     let key = dta.arg("out/authority.vkey");
-    let said = dta.dta(&["audit", "verify", "--log", &log, "--vkey", &key]);
+    let said = dta.dta(&format!("audit verify --log {log:?} --vkey {key:?}"));
     said.ok();
 }

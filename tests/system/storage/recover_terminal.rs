@@ -22,7 +22,7 @@ impl Red {
         let acme = Customer::of(&[&red.dta], "acme");
         std::fs::rename(acme.path("customer.toml"), red.dta.path("acme.toml")).unwrap();
         let out = red.dta.arg("one.backup");
-        red.dta.operator(&["backup", "--out", &out]).ok();
+        red.dta.operator(&format!("backup --out {out:?}")).ok();
         red.dta.authority.as_mut().unwrap().terminate();
         red.dta.hsm.kill();
         std::fs::rename(red.dta.path("state"), red.dta.path("lost")).unwrap();
@@ -52,10 +52,9 @@ impl Red {
     fn at_the_terminal(&self, term: &str, words: &[String]) -> Pty {
         let (name, value) = self.spare.environment();
         let spare = (name.to_str().unwrap(), value.to_str().unwrap());
-        let words: Vec<_> = words.iter().map(String::as_str).collect();
         // Paths in a golden file must have the same length on every machine.
         let temporary = ("TMPDIR", "/tmp");
-        self.dta.on_terminal_with(term, &words, &[spare, temporary])
+        self.dta.on_terminal_with(term, words, &[spare, temporary])
     }
 
     /// Fred and hans bring their domain shares, and the first new holder takes a share. Stops at the second holder's

@@ -89,15 +89,10 @@ impl Lost {
     fn opens(mut self) {
         self.dta.start_authority();
         let key = self.dta.holder_key(1).display().to_string();
-        let forget = [
-            "holder",
-            "forget-log",
-            "--authority",
-            self.dta.authority_id(),
-        ];
-        let forgotten = self
-            .dta
-            .dta(&[&forget[..], &["--holder-key", &key]].concat());
+        let forgotten = self.dta.dta(&format!(
+            "holder forget-log --authority {:?} --holder-key {key:?}",
+            self.dta.authority_id()
+        ));
         assert!([0, 4].contains(&forgotten.code), "{forgotten:?}");
         self.dta.unlock(&[1]);
         let answer = self.customer.client_share(&self.dta, &self.identity);

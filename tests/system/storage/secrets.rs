@@ -25,7 +25,7 @@ fn no_share_proof_or_hash_of_one_is_in_any_log_or_file() {
     let customer = Customer::of(&[&dta], "acme");
     write_private(&customer.path("policy.toml"), "require_sealed = []\n");
     let policy = customer.arg("policy.toml");
-    dta.operator(&["customer", "policy", "set", "acme", "--file", &policy])
+    dta.operator(&format!("customer policy set acme --file {policy:?}"))
         .ok();
     let identity = new_identity();
     let mut seen = Seen::default();
@@ -236,7 +236,7 @@ fn a_share_that_was_entered_is_in_no_file_or_log_whatever_becomes_of_its_session
     let mut dta = Dta::found("pending", 2, 2);
     dta.start();
     dta.enter_share(1, &dta.share(1)).ok();
-    dta.operator(&["session", "close"]).ok();
+    dta.operator("session close").ok();
     assert_eq!(dta.status()["accepted"], serde_json::json!([]));
     dta.enter_share(1, &dta.share(1)).ok();
     dta.authority.as_mut().unwrap().kill();
@@ -270,7 +270,9 @@ fn no_process_leaves_a_core_file_and_no_unit_swaps() {
     assert!(servers.into_iter().all(has_no_core) && has_no_core(dta.hsm.server().id()));
     let customer = Customer::of(&[&dta], "acme");
     let share = customer.arg("server.share");
-    customer.request(&["server-share", "--out", &share]).ok();
+    customer
+        .request(&format!("server-share --out {share:?}"))
+        .ok();
     let mut command = std::process::Command::new(crate::common::process::dta());
     command.args([
         "device",

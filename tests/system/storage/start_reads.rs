@@ -21,7 +21,7 @@ fn every_file_that_a_start_and_an_unlock_look_at_is_in_the_threat_model() {
     traced.args((program == dta()).then_some("authority"));
     traced.args(["--config", &site.arg("authority.toml")]);
     site.authority = Some(Server::start(traced, &site.path("traced.log")));
-    wait_for("its start", || site.operator(&["status"]).code == 3);
+    wait_for("its start", || site.operator("status").code == 3);
     site.unlock(&[1, 2]);
 
     let page = include_str!("../../../docs/design/threat-model.md");

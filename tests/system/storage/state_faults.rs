@@ -38,7 +38,7 @@ fn a_row_deleted_or_added_by_hand_is_noticed_at_unlock() {
         let mut dta = Dta::unlocked("rows");
         let _acme = Customer::of(&[&dta], "acme");
         let _other = Customer::of(&[&dta], "other");
-        dta.operator(&["customer", "suspend", "other"]).ok();
+        dta.operator("customer suspend other").ok();
         dta.authority.as_mut().unwrap().terminate();
         let database = rusqlite::Connection::open(dta.path("state/state.db")).unwrap();
         database.execute_batch("PRAGMA foreign_keys = OFF").unwrap();
@@ -109,7 +109,7 @@ fn an_older_copy_of_the_whole_state_directory_is_noticed_at_start() {
 #[test]
 fn a_manifest_whose_seal_key_the_log_calls_destroyed_is_refused_at_start() {
     let mut dta = Dta::unlocked("burnt");
-    let listed = dta.operator(&["hsm", "list", "--json"]).ok();
+    let listed = dta.operator("hsm list --json").ok();
     let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
     let text = |field: &str| listed["hsms"][0][field].as_str().unwrap().to_owned();
     let hsm = text("serial");
@@ -189,10 +189,10 @@ fn killing_the_authority_at_any_moment_loses_no_accepted_change() {
             for attempt in 0.. {
                 let name = format!("c{round}-{attempt}");
                 let out = dta.arg(&name);
-                crate::common::process::run(&["request", "new-key", "--out", &out], &[]).ok();
+                crate::common::process::run(&format!("request new-key --out {out:?}"), &[]).ok();
                 let public = format!("{out}.pub");
                 if dta
-                    .operator(&["customer", "add", &name, "--key", &public])
+                    .operator(&format!("customer add {name:?} --key {public:?}"))
                     .code
                     != 0
                 {
@@ -205,7 +205,7 @@ fn killing_the_authority_at_any_moment_loses_no_accepted_change() {
         dta.start_authority();
     }
     dta.unlock(&[1]);
-    let listed = dta.operator(&["customer", "list", "--json"]).ok();
+    let listed = dta.operator("customer list --json").ok();
     for name in &accepted {
         assert!(
             listed.contains(&format!("{name:?}")),

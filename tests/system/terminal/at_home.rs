@@ -26,7 +26,7 @@ impl Laptop {
             environment: &[("HOME", self.0.to_str().unwrap())],
             term: "vt100",
         };
-        Pty::start(place, &["answer", "request.txt"])
+        Pty::start(place, "answer request.txt")
     }
 
     /// The one file whose name has this beginning and this end.
@@ -99,7 +99,7 @@ fn an_unlock_needs_no_flag_and_keeps_its_hashes_for_whoever_asks() {
     assert_no_secret(&terminal.end().ok());
 
     let answer = laptop.file("home-unlock-", "-home-holder-2.txt");
-    dta.operator(&["session", "submit", &answer]).ok();
+    dta.operator(&format!("session submit {answer:?}")).ok();
     assert_eq!(dta.status()["state"], "unlocked");
 
     // A second answer leaves the first alone.
@@ -165,7 +165,7 @@ fn a_reshare_needs_no_flag_from_an_old_holder_or_a_new_one() {
         terminal.end().ok();
 
         let answer = laptop.file("home-reshare-", &format!("-{name}.txt"));
-        dta.operator(&["ceremony", "reshare", "--submit", &answer])
+        dta.operator(&format!("ceremony reshare --submit {answer:?}"))
             .ok();
         dta.sh(&format!(
             "mkdir -p reshare; cp {name}/*-2-{number}-1.share reshare"

@@ -35,7 +35,7 @@ fn backed_up(name: &str) -> Red {
         red.dta.enter_share(number, &share).ok();
     }
     let backup = red.dta.arg("one.backup");
-    red.dta.operator(&["backup", "--out", &backup]).ok();
+    red.dta.operator(&format!("backup --out {backup:?}")).ok();
     red
 }
 
@@ -44,8 +44,8 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
     let red = backed_up("passed");
     let dta = &red.dta;
     let share = |index| red.share("domain", index);
-    let drill = ["ceremony", "drill", "--domain", "--backup", "one.backup"];
-    let mut terminal = dta.on_terminal("vt100", &drill);
+    let drill = "ceremony drill --domain --backup one.backup";
+    let mut terminal = dta.on_terminal("vt100", drill);
     terminal
         .answer(CALL, &share(1))
         .answer("own copy? [y/N]", "n");
@@ -53,7 +53,7 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
 
     // Without the transcript, the shares pass for the holders' own copies.
     dta.sh("mv out/transcript.json .").ok();
-    let mut terminal = dta.on_terminal("vt100", &drill);
+    let mut terminal = dta.on_terminal("vt100", drill);
     two_fail(&mut terminal, &share(1), "fred.holder");
     // A valid share from another set is refused by name, and nothing else is lost.
     let unlock = red.share("unlock", 1);
@@ -77,20 +77,10 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
 
     red.write_recovery_plan("one.backup");
     let hsm = red.spare.config_path().display().to_string();
-    let arguments = [
-        "ceremony",
-        "recover",
-        "recover.toml",
-        "--backup",
-        "one.backup",
-        "--without-pins",
-        "--state-dir",
-        "recovered",
-        "--hsm-config",
-        &hsm,
-        "--out",
-        "recovery",
-    ];
+    let arguments = format!(
+        "ceremony recover recover.toml --backup one.backup --without-pins --state-dir recovered \
+         --hsm-config {hsm:?} --out recovery"
+    );
     let (name, value) = red.spare.environment();
     let spare = (name.to_str().unwrap(), value.to_str().unwrap());
     let mut terminal = dta.on_terminal_with("vt100", &arguments, &[spare]);
@@ -114,17 +104,8 @@ fn a_domain_holder_who_fails_ends_neither_a_recovery_nor_a_drill() {
 fn an_admin_holder_who_fails_does_not_end_a_use_of_the_so_pin() {
     let dta = admin::founded("blues");
     let hsm = dta.hsm.config_path().display().to_string();
-    let arguments = [
-        "ceremony",
-        "admin",
-        "renew",
-        "--state-dir",
-        "state",
-        "--hsm-config",
-        &hsm,
-        "--out",
-        "admin-2",
-    ];
+    let arguments =
+        format!("ceremony admin renew --state-dir state --hsm-config {hsm:?} --out admin-2");
     let share = |holder| {
         admin::share_of(&dta, holder, "admin-1")
             .display()

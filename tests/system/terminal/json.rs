@@ -62,9 +62,9 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
     let mut dta = Dta::found("mum", 1, 1);
     dta.start();
     let socket = dta.arg("operator.sock");
-    dta.operator(&["session", "open"]).ok();
-    dta.operator(&["session", "request", "--out", &dta.arg("request.txt")])
-        .ok();
+    dta.operator("session open").ok();
+    let out = dta.arg("request.txt");
+    dta.operator(&format!("session request --out {out:?}")).ok();
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
     let people = ["--share", &share, "--holder-key", &key, "--json"];
@@ -90,7 +90,7 @@ fn json_is_no_consent_to_an_unlock_from_anywhere_nor_to_a_drill() {
     assert_eq!(the_object(&dta)["verdict"], "accepted");
 
     let backup = dta.arg("one.backup");
-    dta.operator(&["backup", "--out", &backup]).ok();
+    dta.operator(&format!("backup --out {backup:?}")).ok();
     let drill = [
         "ceremony", "drill", "--backup", &backup, "--socket", &socket,
     ];
@@ -113,7 +113,7 @@ fn with_json_the_holders_who_sign_for_an_hsm_are_called_and_one_object_is_printe
     let second = started_hsm();
     let new = second.socket().display().to_string();
     let socket = dta.arg("operator.sock");
-    let plan = dta.hsm_plan(&["--add", "--hsm-socket", &new]);
+    let plan = dta.hsm_plan(&format!("--add --hsm-socket {new:?}"));
     let mut arguments = vec!["hsm", "add", &plan, "--hsm-socket", &new];
     arguments.extend(["--out", "hsm2", "--socket", &socket, "--json"]);
     let mut terminal = dta.on_terminal_into_a_file(&arguments);

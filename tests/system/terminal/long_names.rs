@@ -4,6 +4,7 @@ use ceremony::keys::HolderSecrets;
 use ceremony::keys::passphrase::Passphrase;
 
 use super::*;
+use crate::common::arguments::IntoArguments;
 use crate::common::words::SIX_WORDS;
 use crate::common::write_holder;
 
@@ -74,8 +75,9 @@ impl Long {
 
     /// Runs a command at a terminal. Returns the screen without the typed input, which can be any length.
     #[track_caller]
-    fn shows(&self, words: &[&str], answers: &[(&str, &str)]) -> String {
-        let mut terminal = self.dta.on_terminal("vt100", words);
+    fn shows(&self, words: impl IntoArguments, answers: &[(&str, &str)]) -> String {
+        let words = words.into_arguments();
+        let mut terminal = self.dta.on_terminal("vt100", &words);
         for (prompt, answer) in answers {
             terminal.answer(prompt, answer);
         }
@@ -97,11 +99,10 @@ impl Long {
         let mut words = Vec::new();
         for person in ["xena", "yves"] {
             let key = self.key(person);
-            let approve = ["ceremony", "approve", plan, "--holder-key", &key, "--out"];
             let into = format!("{plan}-{person}");
             std::fs::create_dir(self.dta.path(&into)).unwrap();
             self.shows(
-                &[&approve[..], &[&into]].concat(),
+                &format!("ceremony approve {plan:?} --holder-key {key:?} --out {into:?}"),
                 &[("Passphrase for", PASSPHRASE), YES],
             );
             let mut files = std::fs::read_dir(self.dta.path(&into)).unwrap();
@@ -149,10 +150,10 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let admin = key(&long, "admin");
     let domain = key(&long, "domain");
 
-    long.shows(&["ceremony", "check", "plan.toml"], &[]);
-    long.shows(&["ceremony", "script", "plan.toml"], &[]);
-    let alone = ["ceremony", "rehearse", "plan.toml", "--non-interactive"];
-    long.shows(&alone, &[]);
+    long.shows("ceremony check plan.toml", &[]);
+    long.shows("ceremony script plan.toml", &[]);
+    let alone = "ceremony rehearse plan.toml --non-interactive";
+    long.shows(alone, &[]);
     let approvals = long.approved("plan.toml");
     let machine = ["--state-dir", "state", "--hsm-config", &hsm];
     let run = ["ceremony", "run", "plan.toml", "--out", "out"];
@@ -179,12 +180,14 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     let first = share(&long, "unlock", 1);
     let second = share(&long, "unlock", 2);
     long.shows(
-        &["holder", "inspect", &first, "--holder-key", &one],
+        &format!("holder inspect {first:?} --holder-key {one:?}"),
         &[("Passphrase for", PASSPHRASE)],
     );
-    let verify = ["ceremony", "verify", "--transcript", "out/transcript.json"];
-    let papers = ["--manifest", "out/manifest.json", "--plan", "plan.toml"];
-    long.shows(&[&verify[..], &papers].concat(), &[]);
+    long.shows(
+        "ceremony verify --transcript out/transcript.json --manifest out/manifest.json \
+         --plan plan.toml",
+        &[],
+    );
 
     // Unlock, locally and remotely.
     long.dta.start();
@@ -195,9 +198,12 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     desk(&long, &["session", "open"]);
     desk(&long, &["session", "request", "--out", "request.txt"]);
     let yes = [("Passphrase for", PASSPHRASE), YES];
-    let elsewhere = ["unlock", "--remote", "request.txt", "--out", "answer.txt"];
-    let people = ["--share", &first, "--holder-key", &one];
-    let said = long.shows(&[&elsewhere[..], &people].concat(), &yes);
+    let said = long.shows(
+        &format!(
+            "unlock --remote request.txt --out answer.txt --share {first:?} --holder-key {one:?}"
+        ),
+        &yes,
+    );
     for name in [&long.authority, &long.name("1"), &long.name("2")] {
         assert!(said.contains(name), "{name}: {said}");
     }
@@ -209,7 +215,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
 
     // A backup, and a drill of each set.
     desk(&long, &["backup", "--out", "one.backup"]);
-    long.shows(&["backup", "inspect", "one.backup"], &[]);
+    long.shows("backup inspect one.backup", &[]);
     let drill = ["ceremony", "drill", "--backup", "one.backup"];
     let people = ["--share", &first, "--holder-key", &one];
     let own = [("own copy? [y/N]", "y"), yes[0], yes[1]];
@@ -220,7 +226,7 @@ fn every_screen_has_eighty_columns_with_the_longest_names_and_cuts_none_of_them(
     long.shows(&[&drill[..], &people].concat(), &own);
 
     // A reshare to another unlock holder and another domain set, reviewed remotely and carried out at the terminal.
-    let hash = long.dta.operator(&["ceremony", "reshare", "--hash"]).ok();
+    let hash = long.dta.operator("ceremony reshare --hash").ok();
     let succeeds = format!("plan = 1\nsucceeds = \"{}\"\n", hash.trim());
     let next = long.plan(&["1", "unlocknew"], &[("domain", "newdomain")]);
     let next = next.replacen("plan = 1\n", &succeeds, 1);

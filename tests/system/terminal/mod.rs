@@ -19,6 +19,7 @@ mod widths;
 use std::fs::File;
 
 use self::unlock::unlock_arguments;
+use crate::common::arguments::IntoArguments;
 use crate::common::golden::golden;
 use crate::common::process::{Ran, faketime_library};
 use crate::common::pty::{CTRL_C, Place, Pty, assert_plain};
@@ -32,18 +33,22 @@ pub const CLEARED: &str = "\x1b[H\x1b[2J\x1b[3J";
 
 impl Dta {
     /// `dta` on a terminal of this kind, in the D-TA's own directory.
-    pub fn on_terminal<S: AsRef<str>>(&self, term: &str, arguments: &[S]) -> Pty {
-        let arguments: Vec<_> = arguments.iter().map(AsRef::as_ref).collect();
-        self.on_terminal_with(term, &arguments, &[])
+    pub fn on_terminal(&self, term: &str, arguments: impl IntoArguments) -> Pty {
+        self.on_terminal_with(term, arguments, &[])
     }
 
     /// The same, with extra environment variables.
-    pub fn on_terminal_with(&self, term: &str, arguments: &[&str], more: &[(&str, &str)]) -> Pty {
+    pub fn on_terminal_with(
+        &self,
+        term: &str,
+        arguments: impl IntoArguments,
+        more: &[(&str, &str)],
+    ) -> Pty {
         self.begin(term, arguments, (more, None))
     }
 
     /// The same with standard output in the file `stdout` of its directory, as for a program that reads it.
-    fn on_terminal_into_a_file(&self, arguments: &[&str]) -> Pty {
+    fn on_terminal_into_a_file(&self, arguments: impl IntoArguments) -> Pty {
         let file = File::create(self.path("stdout")).unwrap();
         self.begin("vt100", arguments, (&[], Some(file)))
     }
@@ -51,7 +56,7 @@ impl Dta {
     fn begin(
         &self,
         term: &str,
-        arguments: &[&str],
+        arguments: impl IntoArguments,
         (more, stdout): (&[(&str, &str)], Option<File>),
     ) -> Pty {
         let (name, value) = self.hsm.environment();
@@ -71,17 +76,8 @@ impl Dta {
 
     fn ceremony_with(&self, term: &str, environment: &[(&str, &str)]) -> Pty {
         let hsm = self.hsm.config_path().display().to_string();
-        let arguments = [
-            "ceremony",
-            "run",
-            "plan.toml",
-            "--state-dir",
-            "state",
-            "--hsm-config",
-            &hsm,
-            "--out",
-            "out",
-        ];
+        let arguments =
+            format!("ceremony run plan.toml --state-dir state --hsm-config {hsm:?} --out out");
         self.on_terminal_with(term, &arguments, environment)
     }
 
@@ -318,16 +314,8 @@ fn a_clock_set_back_in_the_middle_of_a_ceremony_is_said_by_whoever_verifies_it()
     let verified = dta
         .on_terminal(
             "vt100",
-            &[
-                "ceremony",
-                "verify",
-                "--transcript",
-                "out/transcript.json",
-                "--manifest",
-                "out/manifest.json",
-                "--plan",
-                "plan.toml",
-            ],
+            "ceremony verify --transcript out/transcript.json --manifest out/manifest.json \
+             --plan plan.toml",
         )
         .end();
     assert_eq!(verified.code, 0, "{}", verified.stdout);
@@ -344,7 +332,7 @@ fn a_clock_set_back_in_the_middle_of_a_ceremony_is_said_by_whoever_verifies_it()
 #[test]
 fn a_new_key_is_made_at_the_terminal_with_a_passphrase_that_is_never_shown() {
     let dta = Dta::before_the_ceremony("newkey", 1, 1);
-    let mut terminal = dta.on_terminal("dumb", &["holder", "new", "alice"]);
+    let mut terminal = dta.on_terminal("dumb", "holder new alice");
     terminal.answer("New passphrase for the key of alice:", "short");
     terminal.expect("error: the passphrase has 5 characters");
     terminal.answer("New passphrase", &format!("{PASSPHRASE}\x1b[D"));
@@ -363,7 +351,7 @@ fn a_new_key_is_made_at_the_terminal_with_a_passphrase_that_is_never_shown() {
     assert_plain(&stdout);
     assert!(dta.path("alice.holder").exists());
 
-    let mut terminal = dta.on_terminal("dumb", &["holder", "new", "bob"]);
+    let mut terminal = dta.on_terminal("dumb", "holder new bob");
     terminal.expect("New passphrase").press(CTRL_C);
     assert_eq!(terminal.end().code, 1);
     assert!(!dta.path("bob.holder").exists() && !dta.path("bob.holder.pub").exists());

@@ -68,15 +68,12 @@ fn a_holder_takes_the_share_on_paper_at_the_ceremony_and_a_mangled_word_is_named
     assert!(transcript.contains("-1-1-1.paper.txt"), "{transcript}");
 
     dta.start();
-    let said = dta.operator(&[
-        "unlock",
-        "--paper",
-        &page.display().to_string(),
-        "--holder-key",
-        &dta.holder_key(1).display().to_string(),
-        "--passphrase-file",
-        &dta.arg("passphrase"),
-    ]);
+    let holder_key = dta.holder_key(1);
+    let passphrase_file = dta.arg("passphrase");
+    let said = dta.operator(&format!(
+        "unlock --paper {page:?} --holder-key {holder_key:?} \
+         --passphrase-file {passphrase_file:?}"
+    ));
     said.ok();
     dta.unlock(&[2]);
 }
@@ -86,18 +83,8 @@ fn a_copy_on_paper_is_typed_back_at_the_terminal() {
     let dta = Dta::found("typed", 1, 1);
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
-    let arguments = [
-        "holder",
-        "duplicate",
-        "--share",
-        &share,
-        "--holder-key",
-        &key,
-        "--copy",
-        "2",
-        "--onto",
-        "paper",
-    ];
+    let arguments =
+        format!("holder duplicate --share {share:?} --holder-key {key:?} --copy 2 --onto paper");
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("PIN:", "");
@@ -112,7 +99,8 @@ fn a_copy_on_paper_is_typed_back_at_the_terminal() {
     assert_plain(&stdout);
 
     // Half a page does not count as a copy.
-    let arguments = [&arguments[..7], &["3", "--onto", "paper"]].concat();
+    let arguments =
+        format!("holder duplicate --share {share:?} --holder-key {key:?} --copy 3 --onto paper");
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("PIN:", "");
@@ -131,18 +119,12 @@ fn a_holder_is_told_before_choosing_a_passphrase_that_it_alone_protects_the_page
     let dta = Dta::found("alone", 1, 1);
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
-    let page = [
-        "holder",
-        "duplicate",
-        "--copy",
-        "2",
-        "--onto",
-        "paper",
-        "--without-key",
-    ];
     let mut terminal = dta.on_terminal(
         "vt100",
-        &[&page[..], &["--share", &share, "--holder-key", &key]].concat(),
+        &format!(
+            "holder duplicate --copy 2 --onto paper --without-key --share {share:?} \
+             --holder-key {key:?}"
+        ),
     );
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.expect("Whoever has this page and its passphrase has your share");

@@ -103,8 +103,8 @@ fn a_rehearsal_is_broken_off_at_any_question_and_leaves_nothing() {
     let dta = Dta::before_the_ceremony("unwilling", 1, 2);
     let temporary = tempfile::tempdir().unwrap();
     let place = temporary.path().display().to_string();
-    let words = ["ceremony", "rehearse", "plan.toml"];
-    let begin = || dta.on_terminal_with("vt100", &words, &[("TMPDIR", &place)]);
+    let words = "ceremony rehearse plan.toml";
+    let begin = || dta.on_terminal_with("vt100", words, &[("TMPDIR", &place)]);
     for question in [
         "Key file [",
         "Passphrase for",

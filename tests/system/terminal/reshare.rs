@@ -104,7 +104,7 @@ fn a_reshare_at_the_terminal_calls_its_holders_one_after_another() {
     assert_plain(&stdout);
     let said = format!("$ dta ceremony reshare reshare.toml --out reshare\n{stdout}");
     golden("reshare-at-the-terminal.txt", &shortened(&dta, &said));
-    dta.operator(&["lock"]).ok();
+    dta.operator("lock").ok();
     let said = dta.enter_share(1, &dta.share(1)).failed(4);
     assert!(said.contains("stale-epoch"), "{said}");
 }

@@ -76,7 +76,7 @@ fn a_reshare_that_somebody_is_missing_from_is_never_left_open_behind_a_success()
         said.contains("The reshare was aborted; the old set is still current."),
         "{said}"
     );
-    let said = dta.operator(&["ceremony", "reshare", "--show"]).failed(4);
+    let said = dta.operator("ceremony reshare --show").failed(4);
     assert!(said.contains("no reshare is open"), "{said}");
     assert_eq!(dta.status()["set"]["epoch"], 1);
     plan.waived.clear();

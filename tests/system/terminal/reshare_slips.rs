@@ -46,7 +46,7 @@ fn what_is_typed_ahead_in_a_reshare_is_never_shown() {
     let Ran { code, stdout, .. } = terminal.end();
     assert_eq!(code, 0, "{stdout}");
     assert_no_secret(&stdout);
-    dta.operator(&["ceremony", "reshare", "--abort"]).ok();
+    dta.operator("ceremony reshare --abort").ok();
 
     let mut terminal = dta.on_terminal("vt100", &arguments(&dta));
     old_holder(&mut terminal, &dta, 2);
@@ -207,7 +207,7 @@ fn a_reshare_at_the_terminal_whose_time_is_over_says_so_and_leaves_no_share_behi
     );
     clock.set(0);
     let terminal = begin("1440");
-    dta.operator(&["ceremony", "reshare", "--abort"]).ok();
+    dta.operator("ceremony reshare --abort").ok();
     refused(
         terminal,
         &["somebody else aborted the reshare; the old set"],
@@ -227,7 +227,7 @@ fn holders_are_called_to_a_reshare_that_was_opened_for_holders_elsewhere() {
     let ran = terminal.end();
     assert_eq!(ran.code, 0, "{}", ran.stdout);
     let answer = dta.arg("far.txt");
-    dta.operator(&["ceremony", "reshare", "--submit", &answer])
+    dta.operator(&format!("ceremony reshare --submit {answer:?}"))
         .ok();
 
     // The others are at the terminal, though one has not arrived yet.

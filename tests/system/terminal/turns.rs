@@ -228,11 +228,11 @@ impl Room {
         west.start();
         west.unlock(&[1]);
         let acme = Customer::of(&[&self.dta, &west], "acme");
-        let words = acme.order_split(&["--new"]);
+        let words = acme.order_split("--new");
         acme.join(&self.dta, &[&self.dta, &west], &words, &[]).ok();
         self.stop_the_split_twice();
         self.dta.sh("dta customer join acme --abort").ok();
-        acme.order_split(&[]);
+        acme.order_split("");
         acme.join(&self.dta, &[&self.dta, &west], &words, &[]).ok();
         self.dta
             .sh("dta customer join acme --request --out split.txt")

@@ -1,23 +1,14 @@
 //! Unlocking at a terminal, locally and remotely: the golden screens, and holders who decline.
 
 use super::*;
+use crate::common::arguments::IntoArguments;
 
 /// `dta unlock` for holder `number`, who is asked for everything.
 pub(super) fn unlock_arguments(dta: &Dta, number: u8) -> Vec<String> {
-    let share = dta.share(number).display().to_string();
-    let key = dta.holder_key(number).display().to_string();
-    let socket = dta.arg("operator.sock");
-    [
-        "unlock",
-        "--share",
-        &share,
-        "--holder-key",
-        &key,
-        "--socket",
-        &socket,
-    ]
-    .map(str::to_owned)
-    .to_vec()
+    let share = dta.share(number);
+    let key = dta.holder_key(number);
+    let socket = dta.path("operator.sock");
+    format!("unlock --share {share:?} --holder-key {key:?} --socket {socket:?}").into_arguments()
 }
 
 #[test]
@@ -46,7 +37,7 @@ fn an_unlock_at_the_terminal_shows_the_golden_screens() {
     };
     hold(1, "waiting for: golden-holder-2, golden-holder-3");
     hold(3, "unlocked");
-    said.push_str(&format!("$ dta status\n{}", dta.operator(&["status"]).ok()));
+    said.push_str(&format!("$ dta status\n{}", dta.operator("status").ok()));
     golden("unlock.txt", &shortened(&dta, &said));
 }
 
@@ -70,17 +61,9 @@ fn an_unlock_by_holders_elsewhere_shows_the_golden_screens() {
         let share = dta.share(number);
         let key = dta.holder_key(number);
         let answer = format!("answer-{number}.txt");
-        let arguments = [
-            "unlock",
-            "--remote",
-            "request.txt",
-            "--out",
-            &answer,
-            "--share",
-            &share.display().to_string(),
-            "--holder-key",
-            &key.display().to_string(),
-        ];
+        let arguments = format!(
+            "unlock --remote request.txt --out {answer:?} --share {share:?} --holder-key {key:?}"
+        );
         let mut terminal = dta.on_terminal("vt100", &arguments);
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.answer("Give your share? [y/N]", "y");
@@ -105,22 +88,14 @@ fn an_unlock_by_holders_elsewhere_shows_the_golden_screens() {
 fn who_says_no_at_the_terminal_gives_nothing() {
     let mut dta = Dta::found("nay", 1, 1);
     dta.start();
-    dta.operator(&["session", "open"]).ok();
-    dta.operator(&["session", "request", "--out", &dta.arg("request.txt")])
-        .ok();
+    dta.operator("session open").ok();
+    let out = dta.arg("request.txt");
+    dta.operator(&format!("session request --out {out:?}")).ok();
     let share = dta.share(1).display().to_string();
     let key = dta.key_name(1);
-    let arguments = [
-        "unlock",
-        "--remote",
-        "request.txt",
-        "--out",
-        "answer.txt",
-        "--share",
-        &share,
-        "--holder-key",
-        &key,
-    ];
+    let arguments = format!(
+        "unlock --remote request.txt --out answer.txt --share {share:?} --holder-key {key:?}"
+    );
     let mut terminal = dta.on_terminal("vt100", &arguments);
     terminal.answer("Passphrase for", PASSPHRASE);
     terminal.answer("Give your share? [y/N]", "");
@@ -135,12 +110,11 @@ fn who_says_no_at_the_terminal_gives_nothing() {
     // With standard output in a file, the holder still sees what the question is about. The second time too.
     for _ in 0..2 {
         let arguments = unlock_arguments(&dta, 1);
-        let mut terminal =
-            dta.on_terminal_into_a_file(&crate::ceremonies::admin::words(&arguments));
+        let mut terminal = dta.on_terminal_into_a_file(&arguments);
         terminal.answer("Passphrase for", PASSPHRASE);
         terminal.expect("nay asks for: unlock").agree();
         assert_eq!(terminal.end().code, 0);
-        dta.operator(&["lock"]).ok();
+        dta.operator("lock").ok();
     }
 }
 

@@ -55,7 +55,7 @@ fn a_signing_key_reaches_no_master_key_or_revocation_of_another_customer() {
     let dta = Dta::unlocked("east");
     let acme = Customer::of(&[&dta], "acme");
     let rival = Customer::of(&[&dta], "rival");
-    dta.operator(&["customer", "rotate", "acme"]).ok();
+    dta.operator("customer rotate acme").ok();
     let post =
         |who: &Customer, path: &str, body: &Value| who.send(&dta, &who.draft(&dta, path, body));
     let identity = new_identity();
@@ -121,7 +121,7 @@ fn a_ticket_gets_no_permit_for_a_revoked_identity() {
         ))
     };
     let lost = new_identity();
-    acme.request(&["revoke", "--identity", &lost]).ok();
+    acme.request(&format!("revoke --identity {lost:?}")).ok();
 
     permit(&new_identity()).ok();
     says(permit(&lost).failed(4), "revoked");
@@ -164,7 +164,9 @@ fn the_monitoring_ports_name_nobody_and_take_no_operation() {
     let site = Watched::new("east");
     let identity = new_identity();
     for call in ["client-share", "time-permit", "revoke"] {
-        site.customer.request(&[call, "--identity", &identity]).ok();
+        site.customer
+            .request(&format!("{call:?} --identity {identity:?}"))
+            .ok();
     }
 
     for port in site.ports {

@@ -48,9 +48,10 @@ impl Site {
         dta.wait_for_the_proxy();
 
         let acme = Customer::of(&[&dta], "acme");
-        acme.request(&["server-share"]).ok();
+        acme.request("server-share").ok();
         for call in ["client-share", "time-permit"] {
-            acme.request(&[call, "--identity", &new_identity()]).ok();
+            acme.request(&format!("{call:?} --identity {:?}", new_identity()))
+                .ok();
         }
 
         let log_key = acme.arg("east.logkey");

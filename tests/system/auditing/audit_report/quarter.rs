@@ -104,9 +104,12 @@ fn report_of(directory: &Path, misuses: &[Misuse]) -> (Value, String) {
     std::fs::write(&vkey, write_quarter(Path::new(&log), misuses)).unwrap();
 
     // The customer's own fetch of the server share lies before the period.
-    let period = ["--from", "2026-11-02", "--to", "2027-01-31", "--json"];
-    let files = ["--log", &log, "--vkey", &vkey, "--out", &out];
-    let said = run(&[&["audit", "report"][..], &files, &period].concat(), &[]).ok();
+    let period = "--from 2026-11-02 --to 2027-01-31 --json";
+    let said = run(
+        &format!("audit report --log {log:?} --vkey {vkey:?} --out {out:?} {period}"),
+        &[],
+    )
+    .ok();
 
     let page = std::fs::read_to_string(out).unwrap();
     (serde_json::from_str(&said).unwrap(), page)

@@ -198,7 +198,7 @@ fn a_share_at_hand_refuses_the_dismissed_holders_split() {
     west.unlock(&[1]);
     let members = [&dta, &west];
     let acme = Customer::of(&members, "acme");
-    let words = acme.order_split(&["--threshold=2", "--new"]);
+    let words = acme.order_split("--threshold=2 --new");
     acme.join(&west, &members, &words, &[1]).ok();
     acme.join(&dta, &members, &words, &[]).ok();
     dta.sh("dta customer join acme --request --out true.txt")
@@ -232,7 +232,7 @@ fn a_share_at_hand_refuses_the_dismissed_holders_split() {
     )
     .unwrap();
     dta.sh("dta customer join acme --submit answer.txt").ok();
-    says(acme.try_split(&[]).ok(), "written");
+    says(acme.try_split("").ok(), "written");
 }
 
 /// Puts `admin.share` into the drawer: a share of holder 1, of this D-TA, with a set id like an admin set's.

@@ -104,7 +104,7 @@ impl Life {
             "ceremony reshare reshare.toml --root . --out dealt-{}",
             self.epoch + 1
         );
-        let mut terminal = Pty::start(place, &Vec::from_iter(line.split(' ')));
+        let mut terminal = Pty::start(place, &line);
 
         // The last customer is in no copy yet.
         terminal.answer("Reshare all the same?", "y");
