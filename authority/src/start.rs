@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use audit::{Entry, Event, Log, Options, PendingRestore, Recovered};
+use audit::{Entry, Event, EventName, Log, Options, PendingRestore, Recovered};
 use aws_lc_rs::digest;
 use base::time::unix_seconds;
 use base::{Error, Exit, Hash, Hex};
@@ -72,15 +72,15 @@ pub(crate) struct Unlogged {
 }
 
 /// The events that the running authority keeps track of.
-const NOTED: [&str; 8] = [
-    "drill",
-    "drill-overdue",
-    "hsm-added",
-    "hsm-declared-gone",
-    "restored",
-    "seal-key-destroyed",
-    "shard-opened",
-    "unlocked",
+const NOTED: [EventName; 8] = [
+    EventName::Drill,
+    EventName::DrillOverdue,
+    EventName::HsmAdded,
+    EventName::HsmDeclaredGone,
+    EventName::Restored,
+    EventName::SealKeyDestroyed,
+    EventName::ShardOpened,
+    EventName::Unlocked,
 ];
 
 /// Opens and compares everything, and logs the start.
@@ -112,10 +112,10 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
         patience.ask(entry);
         ledger.read(entry, weight, now);
         orders.read(entry);
-        is_restored |= entry.event == "restored";
+        is_restored |= entry.event == Some(EventName::Restored);
 
         if !weight.is_signed() {
-            if entry.event == "seal-key-destroyed"
+            if entry.event == Some(EventName::SealKeyDestroyed)
                 && let Ok(event) = entry.event()
             {
                 keys.note_unsigned(&event);
@@ -123,20 +123,20 @@ pub(crate) fn open(config: &Config, digests: Digests) -> Result<Found, StartErro
             return;
         }
 
-        if entry.event == "backup-made" {
+        if entry.event == Some(EventName::BackupMade) {
             last_backup = Some(entry.wall().unix_seconds());
         }
-        if BackupBook::NOTED.contains(&entry.event)
+        if entry.is_one_of(&BackupBook::NOTED)
             && let Ok(event) = entry.event()
         {
             backups.note(&event);
         }
-        if PlanBook::NOTED.contains(&entry.event)
+        if entry.is_one_of(&PlanBook::NOTED)
             && let Ok(event) = entry.event()
         {
             plans.note(&event);
         }
-        if NOTED.contains(&entry.event)
+        if entry.is_one_of(&NOTED)
             && let Ok(event) = entry.event()
         {
             drills.note(&event, entry.wall().unix_seconds());

@@ -262,7 +262,7 @@ impl Office {
         let mut names = Vec::new();
         let directory = self.directory.path().join("audit");
         auditor::show(&directory, &auditor::Filter::default(), |entry| {
-            names.push(entry.event.to_owned());
+            names.push(entry.event_text().to_owned());
             std::ops::ControlFlow::Continue(())
         })
         .unwrap();

@@ -5,7 +5,7 @@
 
 use std::sync::Mutex;
 
-use audit::Event;
+use audit::{Event, EventName};
 use base::Hash;
 use base::sync::lock;
 
@@ -15,11 +15,11 @@ pub(crate) struct PlanBook(Mutex<Option<Hash>>);
 
 impl PlanBook {
     /// The events that the tracker records.
-    pub(crate) const NOTED: [&str; 4] = [
-        "ceremony-init",
-        "ceremony-recover",
-        "reshared",
-        "shard-opened",
+    pub(crate) const NOTED: [EventName; 4] = [
+        EventName::CeremonyInit,
+        EventName::CeremonyRecover,
+        EventName::Reshared,
+        EventName::ShardOpened,
     ];
 
     /// Records a log entry.
@@ -52,7 +52,7 @@ mod tests {
             "7a".repeat(32)
         );
         let event: Event = serde_json::from_str(&event).expect("an event");
-        assert!(PlanBook::NOTED.contains(&event.name()));
+        assert!(PlanBook::NOTED.contains(&EventName::from(&event)));
         let book = PlanBook::default();
         book.note(&event);
         assert_eq!(book.transcript(), Some(Hex([0x7a; 32])));

@@ -14,7 +14,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 
-use audit::{Event, IdentityTag, Weight};
+use audit::{Event, EventName, IdentityTag, Weight};
 use base::sync::lock;
 use wire::api::{MAX_DAYS, PermitDate};
 
@@ -146,10 +146,10 @@ impl Ledger {
         let furthest = day(written).saturating_add(u32::from(MAX_DAYS));
         let mut more = Counts::default();
         match entry.event {
-            "client-share" => more.client_shares = 1,
-            "server-share" => more.server_shares = 1,
-            "refused" => more.refused = 1,
-            "time-permits" => {
+            Some(EventName::ClientShare) => more.client_shares = 1,
+            Some(EventName::ServerShare) => more.server_shares = 1,
+            Some(EventName::Refused) => more.refused = 1,
+            Some(EventName::TimePermits) => {
                 let (Some(customer), Some(permits)) = (entry.customer(), entry.permits()) else {
                     return;
                 };
@@ -164,7 +164,7 @@ impl Ledger {
                 }
                 more.time_permits = permits.identities() as u64 * u64::from(permits.days);
             }
-            "restored" | "ceremony-recover" if weight.is_signed() => {
+            Some(EventName::Restored | EventName::CeremonyRecover) if weight.is_signed() => {
                 let replaces_lost_log = matches!(
                     entry.event(),
                     Ok(Event::Restored {

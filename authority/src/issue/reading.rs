@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use audit::{Entry, Log, Read};
+use audit::{Entry, EventName, Log, Read};
 use server_support::fair::Place;
 use server_support::http::Reply;
 use state::CustomerId;
@@ -82,8 +82,10 @@ fn page(log: &Log, customer: &CustomerId, query: PageQuery) -> Result<LogPage, P
         }
 
         let counts = match (entry.event, entry.permits()) {
-            ("refused", _) => (0, 1),
-            ("time-permits", Some(all)) => (all.identities() as u64 * u64::from(all.days), 0),
+            (Some(EventName::Refused), _) => (0, 1),
+            (Some(EventName::TimePermits), Some(all)) => {
+                (all.identities() as u64 * u64::from(all.days), 0)
+            }
             _ => {
                 entries.extend(serde_json::from_slice(entry.bytes).ok());
                 length += entry.bytes.len();

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use audit::Entry;
+use audit::{Entry, EventName};
 use base::files::{self, Privacy};
 use base::json;
 use state::{CustomerId, KeyVersion};
@@ -51,8 +51,8 @@ impl KeyNames {
     /// Processes the log's next entry. An unsigned one counts too, because its key may have been served.
     pub(crate) fn read(&mut self, entry: &Entry<'_>) {
         match entry.event {
-            "restored" => self.lost.clone_from(&self.named),
-            "master-key-created" | "master-key-retired" => {
+            Some(EventName::Restored) => self.lost.clone_from(&self.named),
+            Some(EventName::MasterKeyCreated | EventName::MasterKeyRetired) => {
                 if let Some(Ok(customer)) = entry.customer().map(str::parse)
                     && let Some(Ok(version)) = entry.key().map(str::parse)
                 {

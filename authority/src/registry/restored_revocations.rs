@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, Event, IdentityTag, SignedRequest, Weight};
+use audit::{Entry, Event, EventName, IdentityTag, SignedRequest, Weight};
 use state::{CustomerId, PointMark, Revocation, RevocationStart, Revocations, SealingKey};
 use wire::Problem;
 use wire::api::PermitDate;
@@ -21,7 +21,11 @@ use crate::problems::problem;
 use crate::unlock::keyring::Keyring;
 
 /// The events that show which revocations are in force, and which of them a restore lost.
-pub(crate) const NOTED: [&str; 3] = ["identity-revoked", "revocation-lifted", "restored"];
+pub(crate) const NOTED: [EventName; 3] = [
+    EventName::IdentityRevoked,
+    EventName::RevocationLifted,
+    EventName::Restored,
+];
 
 /// The revocations recorded in the log.
 #[derive(Debug, Default)]
@@ -57,8 +61,8 @@ impl RevocationBook {
     /// Processes the log's next entry. An unsigned entry can only add a revocation or bring one forward.
     pub(crate) fn read(&mut self, entry: &Entry<'_>, weight: Weight) {
         self.first.get_or_insert(entry.index);
-        if NOTED.contains(&entry.event)
-            && (weight.is_signed() || entry.event == "identity-revoked")
+        if entry.is_one_of(&NOTED)
+            && (weight.is_signed() || entry.event == Some(EventName::IdentityRevoked))
             && let Ok(event) = entry.event()
         {
             self.note(event, entry, weight);

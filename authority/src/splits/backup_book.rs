@@ -3,7 +3,7 @@
 
 use std::sync::Mutex;
 
-use audit::Event;
+use audit::{Event, EventName};
 use base::sync::lock;
 
 /// Tracks the generation of the last usable backup. The tracker is rebuilt from the log at startup.
@@ -12,7 +12,12 @@ pub(crate) struct BackupBook(Mutex<Option<u64>>);
 
 impl BackupBook {
     /// The events that [`BackupBook::note`] reads.
-    pub(crate) const NOTED: [&str; 4] = ["backup-made", "restored", "reshared", "hsm-removed"];
+    pub(crate) const NOTED: [EventName; 4] = [
+        EventName::BackupMade,
+        EventName::Restored,
+        EventName::Reshared,
+        EventName::HsmRemoved,
+    ];
 
     /// Records a log entry.
     pub(crate) fn note(&self, event: &Event) {

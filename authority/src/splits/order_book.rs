@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use audit::{Entry, Event};
+use audit::{Entry, Event, EventName};
 use base::Hash;
 use split::Order;
 use state::MasterKey;
@@ -16,7 +16,7 @@ impl OrderBook {
     /// Records a log entry at startup. The entry need not be signed, because a threshold share names its order by the
     /// hash.
     pub(crate) fn read(&mut self, entry: &Entry<'_>) {
-        if entry.event == "split-joined"
+        if entry.event == Some(EventName::SplitJoined)
             && let Ok(Event::SplitJoined { order, .. }) = entry.event()
             && let Ok(order) = serde_json::from_value::<Order>(order)
         {

@@ -161,7 +161,7 @@ impl Rig {
     pub(crate) fn logged(&self, event: &str) -> usize {
         let mut count = 0;
         let log = &self.controller().shared.log;
-        log.read_back(|entry, _| count += usize::from(entry.event == event))
+        log.read_back(|entry, _| count += usize::from(entry.event_text() == event))
             .unwrap();
         count
     }

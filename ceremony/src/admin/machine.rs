@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-use audit::{Event, Log, Options};
+use audit::{Event, EventName, Log, Options};
 use base::error::{Context, conflict, usage};
 use base::{Exit, Result};
 use cli_support::console;
@@ -106,9 +106,9 @@ pub(super) fn open_log(machine: &Machine, chain: &ManifestChain) -> Result<OpenL
     let mut pin_in_doubt = false;
     let directory = machine.state_dir.join(AUDIT_DIR);
     let opened = Log::open_with(&directory, &key, options, |entry, weight| {
-        if entry.event == "unlocked" && weight.is_signed() {
+        if entry.event == Some(EventName::Unlocked) && weight.is_signed() {
             pin_in_doubt = false;
-        } else if entry.event == "admin-pin-used"
+        } else if entry.event == Some(EventName::AdminPinUsed)
             && let Ok(Event::AdminPinUsed { purpose, .. }) = entry.event()
         {
             pin_in_doubt |= purpose == RESET_PIN;

@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 
 use audit::files::anchor_path;
 use audit::{
-    AppendError, Checkpoint, CheckpointError, Event, Log, OpenError, Options, TreeHead, VerifierKey,
+    AppendError, Checkpoint, CheckpointError, Event, EventName, Log, OpenError, Options, TreeHead,
+    VerifierKey,
 };
 use auditor::{Filter, VerifyOptions, anchored_checkpoint, copy_log};
 use base::error::{Context, conflict, failed, refused};
@@ -441,7 +442,7 @@ fn ensure_no_key_in_force_was_destroyed(log: &Path, chain: &ManifestChain, since
     let mut destroyed_on = None;
     auditor::show(log, &Filter::default(), |entry| {
         if entry.index >= since
-            && entry.event == "seal-key-destroyed"
+            && entry.event == Some(EventName::SealKeyDestroyed)
             && let Ok(Event::SealKeyDestroyed { hsm, key, .. }) = entry.event()
             && (chain.current().hsm_keys.iter())
                 .any(|own| own.hsm.as_str() == hsm && own.key_label.as_str() == key)
@@ -562,22 +563,21 @@ pub fn changes_after(log: &Path, generation: u64, since: u64) -> Result<Vec<Stri
     let mut changes = Vec::new();
     let mut renumbered = false;
     auditor::show(log, &Filter::default(), |entry| {
-        renumbered |= entry.event == "restored" && entry.index >= since;
-        let change = ![
-            "start",
-            "unlocked",
-            "backup-made",
-            "restored",
-            "shard-opened",
-        ]
-        .contains(&entry.event);
+        renumbered |= entry.event == Some(EventName::Restored) && entry.index >= since;
+        let change = !entry.is_one_of(&[
+            EventName::Start,
+            EventName::Unlocked,
+            EventName::BackupMade,
+            EventName::Restored,
+            EventName::ShardOpened,
+        ]);
 
         match entry.generation() {
             Some(found) if change && (renumbered || found > generation) => {
                 let fields = entry.fields();
                 let customer = fields.get("customer").and_then(|name| name.as_str());
                 let key = fields.get("key").and_then(|key| key.as_str());
-                let what = [Some(entry.event), customer, key];
+                let what = [Some(entry.event_text()), customer, key];
                 let what: Vec<_> = what.into_iter().flatten().collect();
                 changes.push(format!("{} {}", entry.time, what.join(" ")));
             }

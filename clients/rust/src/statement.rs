@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use audit::EventName;
 use base::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -18,16 +19,20 @@ use crate::seen::{LogError, Unproved, Warn};
 use crate::{Client, ClientError, DtaError, Source, Which};
 
 /// The events of the requests that a customer records: each with its path, and a description for people.
-const REQUESTS: [(&str, &str, &str); 5] = [
-    ("client-share", CLIENT_SHARES_PATH, "a client share"),
-    ("server-share", SERVER_SHARES_PATH, "the server share"),
-    ("identity-revoked", REVOCATIONS_PATH, "a revocation"),
+const REQUESTS: [(EventName, &str, &str); 5] = [
+    (EventName::ClientShare, CLIENT_SHARES_PATH, "a client share"),
     (
-        "revocation-lifted",
+        EventName::ServerShare,
+        SERVER_SHARES_PATH,
+        "the server share",
+    ),
+    (EventName::IdentityRevoked, REVOCATIONS_PATH, "a revocation"),
+    (
+        EventName::RevocationLifted,
         LIFT_PATH,
         "the lifting of a revocation",
     ),
-    ("split-dealt", SPLITS_PATH, "a split"),
+    (EventName::SplitDealt, SPLITS_PATH, "a split"),
 ];
 /// The fields that tell what an operator has changed.
 const TELLING: [&str; 7] = [
@@ -79,7 +84,8 @@ pub struct LoggedRequest {
 impl LoggedRequest {
     /// What was asked for, such as "the server share".
     pub fn what(&self) -> &'static str {
-        let kind = REQUESTS.iter().find(|(event, ..)| *event == self.event);
+        let name = EventName::parse(&self.event);
+        let kind = REQUESTS.iter().find(|(event, ..)| Some(*event) == name);
         kind.map_or("something", |(.., what)| what)
     }
 
@@ -200,7 +206,8 @@ impl Client {
             let mut requests = Vec::new();
             let mut news = Vec::new();
             for entry in page.entries {
-                match REQUESTS.iter().find(|(event, ..)| *event == entry.event) {
+                let name = EventName::parse(&entry.event);
+                match REQUESTS.iter().find(|(event, ..)| Some(*event) == name) {
                     Some((_, path, _)) => {
                         requests.push(request_in(entry, dta.authority_id(), path)?)
                     }
@@ -287,7 +294,8 @@ fn request_in(
 fn key_order_in(entry: &LoggedEntry, authority: AuthorityIdHex) -> Option<Note> {
     let signer = word_in(entry, "signed_by")?;
     let order = base::Hash::deserialize(entry.fields.get("order")?).ok()?;
-    (entry.event == "key-added").then(|| Note::of_key_order(authority, signer, order))
+    let is_new_key = EventName::parse(&entry.event) == Some(EventName::KeyAdded);
+    is_new_key.then(|| Note::of_key_order(authority, signer, order))
 }
 
 /// A field that is safe to show in terminals and events.

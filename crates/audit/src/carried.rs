@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::generation::{LastChange, LoggedRegistry};
-use crate::{Checkpoint, DestroyedKey, Entry, Event, GoneKey, Hash, HsmEvent, Timestamp, Weight};
+use crate::{
+    Checkpoint, DestroyedKey, Entry, Event, EventName, GoneKey, Hash, HsmEvent, Timestamp, Weight,
+};
 
 /// The outcome of a successful drill.
 const GOOD: &str = "good";
@@ -29,29 +31,32 @@ pub(crate) struct Carried {
 }
 
 /// The events that affect these facts.
-const NOTED: [&str; 10] = [
-    "anchor-added",
-    "ceremony-init",
-    "ceremony-recover",
-    "drill",
-    "hsm-added",
-    "hsm-declared-gone",
-    "reshared",
-    "seal-key-destroyed",
-    "shard-opened",
-    "unlocked",
+const NOTED: [EventName; 10] = [
+    EventName::AnchorAdded,
+    EventName::CeremonyInit,
+    EventName::CeremonyRecover,
+    EventName::Drill,
+    EventName::HsmAdded,
+    EventName::HsmDeclaredGone,
+    EventName::Reshared,
+    EventName::SealKeyDestroyed,
+    EventName::ShardOpened,
+    EventName::Unlocked,
 ];
 
 impl Carried {
     /// Processes the next entry. An unsigned entry can only make checks stricter.
     pub(crate) fn note(&mut self, entry: &Entry<'_>, weight: Weight) {
         self.changes.note(entry, weight);
-        if entry.index == 0 && entry.event == "restored" && entry.registry().is_some() {
+        if entry.index == 0
+            && entry.event == Some(EventName::Restored)
+            && entry.registry().is_some()
+        {
             self.begun_anew = Some(entry.time);
         }
 
-        let stricter = entry.event == "anchor-added";
-        if !NOTED.contains(&entry.event) || !(weight.is_signed() || stricter) {
+        let stricter = entry.event == Some(EventName::AnchorAdded);
+        if !entry.is_one_of(&NOTED) || !(weight.is_signed() || stricter) {
             return;
         }
 

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::canonical::{self, NotCanonical, NotRepresentable};
 use crate::shape::Shapes;
-use crate::{BurntNonce, Event, Hash, IdentityTag, Timestamp, issuance};
+use crate::{BurntNonce, Event, EventName, Hash, IdentityTag, Timestamp, issuance};
 
 /// The longest entry, in bytes: tiles store the length in 16 bits.
 pub const MAX_ENTRY_BYTES: usize = 65_535;
@@ -24,7 +24,8 @@ pub struct Entry<'a> {
     pub offset: u64,
     /// When it was written.
     pub time: Timestamp,
-    pub event: &'a str,
+    /// The event's name, or `None` if only a newer version knows the event.
+    pub event: Option<EventName>,
     /// The entry's bytes: the leaf of the tree.
     pub bytes: &'a [u8],
     pub envelope: Envelope<'a>,
@@ -61,11 +62,22 @@ impl<'a> Entry<'a> {
         decode(bytes).map(|_| ())
     }
 
+    /// The event's name for display, even if this version does not know the event.
+    pub fn event_text(&self) -> &'a str {
+        quoted(self.envelope.get(Field::Event)).expect("the entry was checked")
+    }
+
+    /// Whether the entry records one of these events.
+    pub fn is_one_of(&self, events: &[EventName]) -> bool {
+        self.event.is_some_and(|event| events.contains(&event))
+    }
+
     /// When the entry was really written. This equals [`Entry::time`], except while the log's time is frozen after the
     /// clock went back.
     pub fn wall(&self) -> Timestamp {
         // In a `clock-fault` entry, `wall` is the rejected reading.
-        let wall = quoted(self.envelope.get(Field::Wall)).filter(|_| self.event != "clock-fault");
+        let wall = quoted(self.envelope.get(Field::Wall))
+            .filter(|_| self.event != Some(EventName::ClockFault));
         wall.and_then(|text| text.parse().ok()).unwrap_or(self.time)
     }
 
@@ -108,7 +120,7 @@ impl<'a> Entry<'a> {
     pub(crate) fn nonce_since(&self, since: u64) -> Option<BurntNonce> {
         let expires = self.envelope.get(Field::Expires)?.parse().ok()?;
         let is_refused_ticket =
-            self.event == "refused" && self.envelope.get(Field::Ticket).is_some();
+            self.event == Some(EventName::Refused) && self.envelope.get(Field::Ticket).is_some();
         if expires < since || is_refused_ticket {
             return None;
         }
@@ -241,7 +253,8 @@ const TO_MEMORY: &str = "writing to memory does not fail";
 pub struct Head<'a> {
     pub index: u64,
     pub time: Timestamp,
-    pub event: &'a str,
+    /// The event's name, or `None` if only a newer version knows the event.
+    pub event: Option<EventName>,
     pub envelope: Envelope<'a>,
 }
 
@@ -264,6 +277,7 @@ pub(crate) struct Detached {
     index: u64,
     offset: u64,
     time: Timestamp,
+    event: Option<EventName>,
     spans: Spans,
 }
 
@@ -273,6 +287,7 @@ impl Detached {
             index: entry.index,
             offset: entry.offset,
             time: entry.time,
+            event: entry.event,
             spans: entry.envelope.spans,
         }
     }
@@ -287,7 +302,7 @@ impl Detached {
         let head = Head {
             index: self.index,
             time: self.time,
-            event: quoted(envelope.get(Field::Event)).expect(CHECKED),
+            event: self.event,
             envelope,
         };
         head.at(self.offset)
@@ -331,7 +346,7 @@ fn head(envelope: Envelope<'_>) -> Result<Head<'_>, EntryFault> {
     Ok(Head {
         index,
         time,
-        event,
+        event: EventName::parse(event),
         envelope,
     })
 }

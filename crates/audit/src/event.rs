@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use strum::{IntoStaticStr, VariantNames};
+use strum::{EnumDiscriminants, EnumString, IntoStaticStr, VariantNames};
 
 pub use crate::event_parts::{
     CustomerChange, DestroyedKey, GoneKey, HsmEvent, Operator, Participant, RefusedRequest,
@@ -20,9 +20,14 @@ use crate::{Hash, Hex, IdentityTag, Timestamp};
 
 /// One event. `event` in the entry is the variant's name in kebab case: `ClientShare` is
 /// `client-share`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, EnumDiscriminants)]
 #[serde(tag = "event", rename_all = "kebab-case")]
-#[strum(serialize_all = "kebab-case")]
+#[strum_discriminants(
+    name(EventName),
+    doc = "The name of an event, without its fields.",
+    derive(EnumString, IntoStaticStr, VariantNames),
+    strum(serialize_all = "kebab-case")
+)]
 pub enum Event {
     /// A ceremony created this D-TA and its log.
     CeremonyInit {
@@ -720,6 +725,18 @@ pub enum Event {
     },
 }
 
+impl EventName {
+    /// Parses the `event` field of an entry. Returns `None` for an event that only a newer version knows.
+    pub fn parse(text: &str) -> Option<Self> {
+        text.parse().ok()
+    }
+
+    /// The name as an entry spells it, such as `client-share`.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+}
+
 /// How the log treats an event during a clock fault or on a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
@@ -733,34 +750,32 @@ pub(crate) enum Class {
 
 impl Event {
     /// The names of all events, in the order of their definition.
-    pub const NAMES: &[&str] = Self::VARIANTS;
+    pub const NAMES: &[&str] = EventName::VARIANTS;
 
     /// The event's name in its entry.
     pub fn name(&self) -> &'static str {
-        self.into()
+        EventName::from(self).as_str()
     }
 
     /// How the log treats this event during a clock fault or on a full disk.
     pub(crate) fn class(&self) -> Class {
-        match self {
-            Self::ClientShare { .. } | Self::ServerShare { .. } | Self::TimePermits { .. } => {
-                Class::Issuing
-            }
-            Self::Start { .. }
-            | Self::UnsignedFound { .. }
-            | Self::StartRefused { .. }
-            | Self::ConfigReloaded { .. }
-            | Self::Stop { .. }
-            | Self::SessionOpened { .. }
-            | Self::SessionExtended { .. }
-            | Self::SessionClosed { .. }
-            | Self::UnlockShare { .. }
-            | Self::Unlocked { .. }
-            | Self::UnlockFailed { .. }
-            | Self::Locked { .. }
-            | Self::ClockConfirmed { .. }
-            | Self::ClockFault { .. } => Class::Reserved,
-            _ => Class::Ordinary,
+        use EventName::*;
+
+        match EventName::from(self) {
+            ClientShare | ServerShare | TimePermits => Class::Issuing,
+            Start | UnsignedFound | StartRefused | ConfigReloaded | Stop | SessionOpened
+            | SessionExtended | SessionClosed | UnlockShare | Unlocked | UnlockFailed | Locked
+            | ClockConfirmed | ClockFault => Class::Reserved,
+            CeremonyInit | CeremonyRecover | CustomerAdded | CustomerSuspended
+            | CustomerResumed | PolicyChanged | KeyAdded | KeyRevoked | IdentityRevoked
+            | RevocationLifted | MasterKeyCreated | MasterKeyRetired | SplitJoined
+            | SplitSigned | SplitClosed | SplitDealt | SplitFinished | BackupMade | Drill
+            | DrillOverdue | Restored | ChangeRecovered | ReshareOpened | ReshareConsent
+            | ReshareKey | ReshareConfirmed | ReshareWaiver | ReshareClosed | Reshared
+            | HsmChangeOpened | HsmChangeSigned | HsmChangeClosed | HsmAdded | HsmRemoved
+            | HsmDeclaredGone | HsmReclaimed | SealKeyDestroyed | AdminPinUsed | AdminRenewed
+            | UserPinReset | LogKeyExported | Refused | RefusalCounts | AnchorAdded
+            | LogRepaired | ShardOpened | LogUnblocked | Outage => Class::Ordinary,
         }
     }
 }
@@ -778,5 +793,10 @@ mod tests {
         let (expected, _) = expected.rsplit_once('`').unwrap();
         let names: Vec<_> = expected.trim_matches('`').split("`, `").collect();
         assert_eq!(names, Event::NAMES);
+
+        for name in names {
+            assert_eq!(EventName::parse(name).map(EventName::as_str), Some(name));
+        }
+        assert_eq!(EventName::parse("none"), None);
     }
 }

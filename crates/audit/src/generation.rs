@@ -1,6 +1,6 @@
 //! The latest generation of the registry that a log records.
 
-use crate::{Entry, Event, Hash, HsmEvent, Weight};
+use crate::{Entry, Event, EventName, Hash, HsmEvent, Weight};
 
 /// The state of the registry according to the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,11 +38,11 @@ struct Changes {
 
 impl Changes {
     /// Processes an entry that has a generation. Returns whether it completes a change.
-    fn note(&mut self, event: &str, generation: u64) -> bool {
+    fn note(&mut self, event: Option<EventName>, generation: u64) -> bool {
         match event {
             // A new customer takes three entries. The one for its master key comes last.
-            "customer-added" => self.begun = Some(generation),
-            "key-added" if self.begun == Some(generation) => {}
+            Some(EventName::CustomerAdded) => self.begun = Some(generation),
+            Some(EventName::KeyAdded) if self.begun == Some(generation) => {}
             _ => {
                 self.begun = None;
                 self.whole = self.whole.max(Some(generation));
@@ -63,7 +63,7 @@ impl Changes {
 impl LastChange {
     /// Records an entry's generation, if it has a verified one.
     pub(crate) fn note(&mut self, entry: &Entry<'_>, weight: Weight) {
-        if entry.event == "shard-opened" {
+        if entry.event == Some(EventName::ShardOpened) {
             // Take over the state carried forward from earlier shards.
             if let Ok(Event::ShardOpened {
                 generation: whole,
@@ -87,7 +87,10 @@ impl LastChange {
         }
 
         // A `start` entry's generation is unverified: a sealed authority lacks the key to check the registry's MACs.
-        let Some(generation) = entry.generation().filter(|_| entry.event != "start") else {
+        let Some(generation) = entry
+            .generation()
+            .filter(|_| entry.event != Some(EventName::Start))
+        else {
             return;
         };
         self.any.note(entry.event, generation);
@@ -97,7 +100,7 @@ impl LastChange {
 
         // A restore may go back to an earlier generation, losing later changes. Opening fails unless a checkpoint
         // covers this entry.
-        if entry.event == "restored" {
+        if entry.event == Some(EventName::Restored) {
             *self = Self {
                 signed: Changes::at(generation),
                 any: Changes::at(generation),
@@ -115,7 +118,12 @@ impl LastChange {
         }
 
         if self.root.is_none()
-            || !["unlocked", "reshared", "hsm-added", "hsm-removed"].contains(&entry.event)
+            || !entry.is_one_of(&[
+                EventName::Unlocked,
+                EventName::Reshared,
+                EventName::HsmAdded,
+                EventName::HsmRemoved,
+            ])
         {
             return;
         }

@@ -64,8 +64,8 @@ pub use checkpoint::{Checkpoint, CheckpointFault, ReadCheckpointError};
 pub use entry::{Entry, EntryFault, LoggedPermits, MAX_ENTRY_BYTES};
 pub use error::{AppendError, CheckpointError, MOUNT_THE_ANCHOR, OpenError};
 pub use event::{
-    CustomerChange, DestroyedKey, Event, GoneKey, HsmEvent, Operator, Participant, RefusedRequest,
-    Request, Roots, Set, SignedRequest,
+    CustomerChange, DestroyedKey, Event, EventName, GoneKey, HsmEvent, Operator, Participant,
+    RefusedRequest, Request, Roots, Set, SignedRequest,
 };
 pub use excerpt::{Excerpt, Read};
 pub use frame::{FrameFault, HeaderFault};

@@ -33,8 +33,8 @@ use crate::tree::Tree;
 use crate::weight::Outline;
 use crate::writer::{Committed, Shared, Trouble, Writer};
 use crate::{
-    BadEntry, BurntNonce, Checkpoint, Entry, Event, Fault, Log, LogState, LoggedRegistry,
-    OpenError, Options, Timestamp, TreeHead, VerifierKey, Weight, frame,
+    BadEntry, BurntNonce, Checkpoint, Entry, Event, EventName, Fault, Log, LogState,
+    LoggedRegistry, OpenError, Options, Timestamp, TreeHead, VerifierKey, Weight, frame,
 };
 
 /// The findings from opening a log.
@@ -324,7 +324,7 @@ impl Found {
 
             carried.note(entry, weight);
             nonces.note(entry);
-            if entry.event == "restored" {
+            if entry.event == Some(EventName::Restored) {
                 restored = Some(entry.index);
             }
             visit(entry, weight);

@@ -1,6 +1,6 @@
 //! Whether a log belongs to a restored machine that nobody has unlocked yet.
 
-use crate::{Entry, Event, Log, OpenError, Recovered, Weight};
+use crate::{Entry, Event, EventName, Log, OpenError, Recovered, Weight};
 
 /// A restore that no unlock has followed. It may be only a rehearsal, so the restored machine must leave the HSM alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,9 +12,9 @@ pub struct PendingRestore {
 impl PendingRestore {
     /// Updates `pending` with the log's next entry.
     pub fn follow(pending: &mut Option<Self>, entry: &Entry<'_>, weight: Weight) {
-        if entry.event == "unlocked" && weight.is_signed() {
+        if entry.event == Some(EventName::Unlocked) && weight.is_signed() {
             *pending = None;
-        } else if entry.event == "restored"
+        } else if entry.event == Some(EventName::Restored)
             && let Ok(Event::Restored { made, .. }) = entry.event()
         {
             *pending = Some(Self { backup_made: made });

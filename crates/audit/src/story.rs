@@ -3,7 +3,7 @@
 //! `shard-opened` appears only as the first entry of a later shard, where it carries forward what startup needs.
 //! Between `stop` and the next `start` no authority runs, so nothing can issue, check a share or change the registry.
 
-use crate::Fault;
+use crate::{EventName, Fault};
 
 /// Where an event may appear.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,19 +22,31 @@ pub enum Place {
 
 impl Place {
     /// Where the event with this name may appear. An unknown event may appear anywhere: nothing acts on it.
-    pub fn of(event: &str) -> Self {
+    pub fn of(event: Option<EventName>) -> Self {
+        use EventName::*;
+
+        let Some(event) = event else {
+            return Self::Anywhere;
+        };
         match event {
-            // Nearly all entries of a log.
-            "client-share" | "time-permits" | "server-share" | "refused" => Self::Running,
-            "start" => Self::Start,
-            "stop" => Self::Stop,
-            "shard-opened" => Self::ShardStart,
+            Start => Self::Start,
+            Stop => Self::Stop,
+            ShardOpened => Self::ShardStart,
             // The log's own events, and those of ceremonies that work on a stopped D-TA.
-            "start-refused" | "unsigned-found" | "anchor-added" | "log-repaired"
-            | "log-unblocked" | "clock-fault" | "restored" | "admin-pin-used" | "admin-renewed"
-            | "user-pin-reset" | "hsm-reclaimed" => Self::Anywhere,
-            name if crate::Event::NAMES.contains(&name) => Self::Running,
-            _ => Self::Anywhere,
+            StartRefused | UnsignedFound | AnchorAdded | LogRepaired | LogUnblocked
+            | ClockFault | Restored | AdminPinUsed | AdminRenewed | UserPinReset | HsmReclaimed => {
+                Self::Anywhere
+            }
+            CeremonyInit | CeremonyRecover | ConfigReloaded | SessionOpened | SessionExtended
+            | SessionClosed | UnlockShare | Unlocked | UnlockFailed | Locked | CustomerAdded
+            | CustomerSuspended | CustomerResumed | PolicyChanged | KeyAdded | KeyRevoked
+            | IdentityRevoked | RevocationLifted | MasterKeyCreated | MasterKeyRetired
+            | SplitJoined | SplitSigned | SplitClosed | SplitDealt | SplitFinished | BackupMade
+            | Drill | DrillOverdue | ChangeRecovered | ReshareOpened | ReshareConsent
+            | ReshareKey | ReshareConfirmed | ReshareWaiver | ReshareClosed | Reshared
+            | HsmChangeOpened | HsmChangeSigned | HsmChangeClosed | HsmAdded | HsmRemoved
+            | HsmDeclaredGone | SealKeyDestroyed | LogKeyExported | ClientShare | ServerShare
+            | TimePermits | Refused | RefusalCounts | ClockConfirmed | Outage => Self::Running,
         }
     }
 }
@@ -67,7 +79,7 @@ mod tests {
         let mut story = Story::default();
         events
             .iter()
-            .try_for_each(|event| story.next(Place::of(event), false))
+            .try_for_each(|event| story.next(Place::of(EventName::parse(event)), false))
     }
 
     #[test]
@@ -104,7 +116,7 @@ mod tests {
     fn a_shard_opens_nowhere_but_at_its_beginning() {
         assert_eq!(told(&["start", "shard-opened"]), Err(Fault::ShardWithin));
         assert_eq!(
-            Story::default().next(Place::of("shard-opened"), true),
+            Story::default().next(Place::of(EventName::parse("shard-opened")), true),
             Ok(())
         );
     }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use audit::files::{self, CHECKPOINT};
 use audit::reader::Step;
 use audit::shards::Shard;
-use audit::{Checkpoint, Event, VerifierKey};
+use audit::{Checkpoint, Event, EventName, VerifierKey};
 
 /// The last closing checkpoint that the key signed, if any, and its file. Faults in the others are left for the reader
 /// of the entries to report.
@@ -33,10 +33,12 @@ pub(crate) fn last(shards: &[Shard], key: &VerifierKey) -> Option<(PathBuf, Chec
 fn note_before(shard: &Shard) -> Option<String> {
     let mut reader = Shard::open(&shard.directory).ok()?.read().ok()?;
     match reader.step().ok()? {
-        Step::Entry(entry) if entry.event == "shard-opened" => match entry.event().ok()? {
-            Event::ShardOpened { checkpoint, .. } => Some(checkpoint),
-            _ => None,
-        },
+        Step::Entry(entry) if entry.event == Some(EventName::ShardOpened) => {
+            match entry.event().ok()? {
+                Event::ShardOpened { checkpoint, .. } => Some(checkpoint),
+                _ => None,
+            }
+        }
         _ => None,
     }
 }

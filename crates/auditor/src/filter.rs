@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value};
 
-use audit::{Entry, Timestamp};
+use audit::{Entry, EventName, Timestamp};
 
 /// The outcome that an entry records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,15 +23,31 @@ impl Outcome {
 
     /// The outcome of an entry with these fields. An event that a newer version wrote counts as good.
     pub fn of(fields: &Map<String, Value>) -> Self {
+        use EventName::*;
+
         let text = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
-        match text("event") {
-            "refused" | "refusal-counts" | "start-refused" => Self::Refused,
-            "unlock-share" if text("verdict") != "accepted" => Self::Refused,
-            "drill" if text("outcome") != "good" => Self::Failed,
-            "unlock-failed" | "session-closed" | "reshare-closed" | "hsm-change-closed"
-            | "drill-overdue" | "clock-fault" | "outage" | "log-repaired" | "log-unblocked"
-            | "change-recovered" | "split-closed" => Self::Failed,
-            _ => Self::Good,
+        let Some(event) = EventName::parse(text("event")) else {
+            return Self::Good;
+        };
+
+        match event {
+            Refused | RefusalCounts | StartRefused => Self::Refused,
+            UnlockShare if text("verdict") != "accepted" => Self::Refused,
+            Drill if text("outcome") != "good" => Self::Failed,
+            UnlockFailed | SessionClosed | ReshareClosed | HsmChangeClosed | DrillOverdue
+            | ClockFault | Outage | LogRepaired | LogUnblocked | ChangeRecovered | SplitClosed => {
+                Self::Failed
+            }
+            CeremonyInit | CeremonyRecover | Start | UnsignedFound | ConfigReloaded | Stop
+            | SessionOpened | SessionExtended | UnlockShare | Unlocked | Locked | CustomerAdded
+            | CustomerSuspended | CustomerResumed | PolicyChanged | KeyAdded | KeyRevoked
+            | IdentityRevoked | RevocationLifted | MasterKeyCreated | MasterKeyRetired
+            | SplitJoined | SplitSigned | SplitDealt | SplitFinished | BackupMade | Drill
+            | Restored | ReshareOpened | ReshareConsent | ReshareKey | ReshareConfirmed
+            | ReshareWaiver | Reshared | HsmChangeOpened | HsmChangeSigned | HsmAdded
+            | HsmRemoved | HsmDeclaredGone | HsmReclaimed | SealKeyDestroyed | AdminPinUsed
+            | AdminRenewed | UserPinReset | LogKeyExported | ClientShare | ServerShare
+            | TimePermits | AnchorAdded | ShardOpened | ClockConfirmed => Self::Good,
         }
     }
 
@@ -69,7 +85,7 @@ impl FromStr for Outcome {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     /// Only these events, such as `client-share`; any when empty.
-    pub events: Vec<String>,
+    pub events: Vec<EventName>,
     /// Only entries of this customer.
     pub customer: Option<String>,
     /// Only entries that name this holder or approver.
@@ -87,7 +103,7 @@ impl Filter {
     pub fn admits(&self, entry: &Entry<'_>) -> bool {
         self.since.is_none_or(|since| entry.wall() >= since)
             && self.until.is_none_or(|until| entry.wall() < until)
-            && (self.events.is_empty() || self.events.iter().any(|event| event == entry.event))
+            && (self.events.is_empty() || entry.is_one_of(&self.events))
             && self.admits_fields(entry)
     }
 

@@ -8,7 +8,7 @@ use crate::{SignedEntries, VerifyError, VerifyOptions, verify};
 use audit::files::JOURNAL;
 use audit::lock::lock_journal;
 use audit::tile_writer::TileWriter;
-use audit::{OpenError, Progress, VerifierKey, shards};
+use audit::{EventName, OpenError, Progress, VerifierKey, shards};
 
 /// Rewrites missing or wrong tiles up to the latest checkpoint, from the log's journals and the archived `shards`. It
 /// does not restore the bundles of removed entries. Everything is verified first, and no authority may have the log
@@ -45,7 +45,7 @@ pub fn restore_tiles(
 
     let mut writer = TileWriter::new(directory).without_bundles_before(own[0].first);
     while let Some(entry) = entries.next_entry()? {
-        let at_shard_end = entry.event == "shard-opened";
+        let at_shard_end = entry.event == Some(EventName::ShardOpened);
         if at_shard_end {
             writer
                 .write_partials(writer.size())

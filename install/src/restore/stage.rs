@@ -7,6 +7,7 @@ use std::fs::{File, TryLockError};
 use std::ops::ControlFlow;
 use std::path::Path;
 
+use audit::EventName;
 use auditor::Filter;
 use cli_support::socket::SocketArgs;
 use cli_support::{Kind, RESTORING, Site};
@@ -51,8 +52,8 @@ fn awaits_unlock(state_dir: &Path) -> bool {
     // The authority's start says what is wrong with a log that cannot be read.
     let _ = auditor::show(&state_dir.join(AUDIT_DIR), &Filter::default(), |entry| {
         match entry.event {
-            "restored" | "ceremony-recover" => awaits = true,
-            "unlocked" => awaits = false,
+            Some(EventName::Restored | EventName::CeremonyRecover) => awaits = true,
+            Some(EventName::Unlocked) => awaits = false,
             _ => {}
         }
         ControlFlow::Continue(())

@@ -123,7 +123,7 @@ fn row(entry: &Entry<'_>) -> String {
     csv::line([
         index.as_str(),
         &time,
-        entry.event,
+        entry.event_text(),
         outcome,
         &customer,
         &key,

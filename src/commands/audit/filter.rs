@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use audit::{Event, Timestamp};
+use audit::{Event, EventName, Timestamp};
 use auditor::{Filter, Outcome};
 use base::Result;
 use base::time::{check_period, parse_since, parse_until};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 /// The log's location and the entry filters.
 #[derive(Debug, clap::Args)]
@@ -14,8 +15,8 @@ pub(super) struct FilterArgs {
     #[arg(long, value_name = "DIR")]
     pub(super) shard: Vec<PathBuf>,
     /// Only this event, such as client-share (repeatable).
-    #[arg(long, value_name = "NAME", value_parser = Event::NAMES.to_vec(), hide_possible_values = true)]
-    event: Vec<String>,
+    #[arg(long, value_name = "NAME", value_parser = event_name_parser(), hide_possible_values = true)]
+    event: Vec<EventName>,
     /// Only entries for this customer.
     #[arg(long, value_name = "NAME")]
     customer: Option<String>,
@@ -46,6 +47,12 @@ impl FilterArgs {
             until: self.until,
         })
     }
+}
+
+/// Parses the value of `--event`. Its error lists all names.
+fn event_name_parser() -> impl TypedValueParser<Value = EventName> {
+    PossibleValuesParser::new(Event::NAMES)
+        .map(|name| EventName::parse(&name).expect("every listed name is an event's"))
 }
 
 const A_DAY: u64 = 86_400_000;

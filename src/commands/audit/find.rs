@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use audit::{Entry, Event, IdentityTag, LogKey};
+use audit::{Entry, Event, EventName, IdentityTag, LogKey};
 use auditor::{LogKeyFile, MAX_LOG_KEY_FILE};
 use base::words::{agreeing, counted};
 use base::{Error, Exit, Hex, Result};
@@ -106,7 +106,10 @@ struct Commitment {
 
 impl Commitment {
     fn look_at(&mut self, entry: &Entry<'_>, key: &LogKey) {
-        if !matches!(entry.event, "unlocked" | "shard-opened") {
+        if !matches!(
+            entry.event,
+            Some(EventName::Unlocked | EventName::ShardOpened)
+        ) {
             return;
         }
 
@@ -166,7 +169,13 @@ impl Found {
         // Only these events have tags. Parsing every entry would dominate the run time.
         let has_tags = matches!(
             entry.event,
-            "client-share" | "time-permits" | "refused" | "identity-revoked" | "revocation-lifted"
+            Some(
+                EventName::ClientShare
+                    | EventName::TimePermits
+                    | EventName::Refused
+                    | EventName::IdentityRevoked
+                    | EventName::RevocationLifted
+            )
         );
         if !has_tags {
             return;
@@ -188,18 +197,22 @@ impl Found {
             return;
         }
 
-        let event = if left_out { "refused" } else { entry.event };
+        let event = if left_out {
+            EventName::Refused.as_str()
+        } else {
+            entry.event_text()
+        };
         *self.counts.entry(event.to_owned()).or_default() += 1;
-        if let "identity-revoked" | "revocation-lifted" = entry.event
+        if let Some(EventName::IdentityRevoked | EventName::RevocationLifted) = entry.event
             && let Some(Value::String(customer)) = fields.get("customer")
         {
-            let is_revoked = entry.event == "identity-revoked";
+            let is_revoked = entry.event == Some(EventName::IdentityRevoked);
             self.revoked.insert(customer.clone(), is_revoked);
         }
 
         self.lines.push(shortened(entry, tags));
         self.entries.push(json!({
-            "index": entry.index, "time": entry.time, "event": entry.event,
+            "index": entry.index, "time": entry.time, "event": entry.event_text(),
             "customer": fields.get("customer"), "key": fields.get("key"),
         }));
     }
@@ -215,8 +228,8 @@ impl Found {
             (begin, _) => format!(" in the entries from {begin} on, before entry {size}"),
         };
 
-        let of = |event: &str| self.counts.get(event).copied().unwrap_or_default();
-        let issued = match of("client-share") {
+        let of = |event: EventName| self.counts.get(event.as_str()).copied().unwrap_or_default();
+        let issued = match of(EventName::ClientShare) {
             0 => format!("no: no client share was issued for this identity{place}"),
             1 => format!("yes: 1 client share was issued for this identity{place}"),
             more => format!("yes: {more} client shares were issued for this identity{place}"),
@@ -225,11 +238,11 @@ impl Found {
         // A refused request is read only up to the reason for refusal. So only a refusal for a revoked identity names
         // the identity.
         let permits = agreeing(
-            of("time-permits"),
+            of(EventName::TimePermits),
             "entry with time permits",
             "entries with time permits",
         );
-        let refused = counted(of("refused"), "request");
+        let refused = counted(of(EventName::Refused), "request");
         let revoked = self.revoked_by(read);
         format!("{issued}\nalso:     {permits}, {refused} refused as revoked\nrevoked:  {revoked}")
     }

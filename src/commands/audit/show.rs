@@ -282,7 +282,12 @@ fn none_of(read: u64, is_over: bool) -> String {
 
 /// One entry for a person: index, time, event, and the event's fields.
 pub(super) fn line(entry: &Entry<'_>) -> String {
-    let mut text = format!("{:>8}  {}  {:<18}", entry.index, entry.time, entry.event);
+    let mut text = format!(
+        "{:>8}  {}  {:<18}",
+        entry.index,
+        entry.time,
+        entry.event_text()
+    );
     let fields: Map<String, Value> = entry.fields();
     for (name, value) in &fields {
         if !matches!(name.as_str(), "v" | "index" | "time" | "event") {

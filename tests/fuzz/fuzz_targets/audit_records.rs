@@ -42,7 +42,7 @@ fuzz_target!(|bytes: &[u8]| {
         assert_eq!(entry.bytes, lines[shown]);
         let _ = (entry.generation(), entry.nonce());
         if let Ok(event) = entry.event() {
-            assert_eq!(event.name(), entry.event);
+            assert_eq!(event.name(), entry.event_text());
         }
         shown += 1;
         ControlFlow::Continue(())

@@ -165,7 +165,7 @@ fn a_change_whose_entry_a_slow_disk_takes_late_is_logged_once_and_served() {
     let log = dta.path("state/audit");
     let mut suspended = Vec::new();
     auditor::show(&log, &auditor::Filter::default(), |entry| {
-        if entry.event == "customer-suspended" {
+        if entry.event == Some(audit::EventName::CustomerSuspended) {
             suspended.push(entry.fields()["customer"].clone());
         }
         std::ops::ControlFlow::Continue(())

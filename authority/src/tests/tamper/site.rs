@@ -106,7 +106,7 @@ impl Site {
             site.kept.0 = state::checkpoint_label(&chain.authority_id());
             site.known["set"] = json!(chain.current().unlock.set_id());
             let read = parts.tasks.log.read_back(|entry, _| {
-                if entry.event == "client-share" {
+                if entry.event == Some(audit::EventName::ClientShare) {
                     site.known["tag"] = entry.fields()["identity"].clone();
                 }
             });

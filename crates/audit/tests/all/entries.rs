@@ -201,7 +201,7 @@ fn a_filter_admits_by_holder_outcome_event_and_time() {
         }),
         [0, 2]
     );
-    let events = vec!["locked".to_owned(), "unlock-share".to_owned()];
+    let events = vec![audit::EventName::Locked, audit::EventName::UnlockShare];
     assert_eq!(shown(Filter { events, ..all() }), [0, 1, 2]);
     let both = Filter {
         holder: Some("alice".into()),

@@ -402,7 +402,7 @@ fn showing_filters_by_event_customer_and_time() {
     assert_eq!(shown(all()), [0, 1, 2]);
     assert_eq!(
         shown(Filter {
-            events: vec!["locked".to_owned()],
+            events: vec![audit::EventName::Locked],
             ..all()
         }),
         [2]

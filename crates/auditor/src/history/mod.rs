@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use self::splits::Splits;
 use audit::entry::{self, Field};
-use audit::{Entry, Event, Hex, Participant, Set, Timestamp};
+use audit::{Entry, Event, EventName, Hex, Participant, Set, Timestamp};
 
 /// The most findings to report. Further ones are only counted.
 const MOST_TOLD: usize = 100;
@@ -79,6 +79,8 @@ fn mark_of(text: &str) -> Mark {
 
 impl Act {
     pub(crate) fn of(entry: &Entry<'_>) -> Self {
+        use EventName::*;
+
         let fields = &entry.envelope;
         let time = entry.time;
         let text = |field| fields.get(field).unwrap_or_default();
@@ -98,12 +100,29 @@ impl Act {
             })
         };
 
-        let kind = match entry.event {
-            "client-share" => issue("client-share"),
-            "server-share" => issue("server-share"),
-            "time-permits" => issue("time-permit"),
-            "refused" | "refusal-counts" => Kind::Refusal,
-            _ => Kind::Other,
+        let Some(event) = entry.event else {
+            return Self {
+                time,
+                kind: Kind::Other,
+            };
+        };
+        let kind = match event {
+            ClientShare => issue("client-share"),
+            ServerShare => issue("server-share"),
+            TimePermits => issue("time-permit"),
+            Refused | RefusalCounts => Kind::Refusal,
+            CeremonyInit | CeremonyRecover | Start | UnsignedFound | StartRefused
+            | ConfigReloaded | Stop | SessionOpened | SessionExtended | SessionClosed
+            | UnlockShare | Unlocked | UnlockFailed | Locked | CustomerAdded
+            | CustomerSuspended | CustomerResumed | PolicyChanged | KeyAdded | KeyRevoked
+            | IdentityRevoked | RevocationLifted | MasterKeyCreated | MasterKeyRetired
+            | SplitJoined | SplitSigned | SplitClosed | SplitDealt | SplitFinished | BackupMade
+            | Drill | DrillOverdue | Restored | ChangeRecovered | ReshareOpened
+            | ReshareConsent | ReshareKey | ReshareConfirmed | ReshareWaiver | ReshareClosed
+            | Reshared | HsmChangeOpened | HsmChangeSigned | HsmChangeClosed | HsmAdded
+            | HsmRemoved | HsmDeclaredGone | HsmReclaimed | SealKeyDestroyed | AdminPinUsed
+            | AdminRenewed | UserPinReset | LogKeyExported | AnchorAdded | LogRepaired
+            | ShardOpened | LogUnblocked | ClockFault | ClockConfirmed | Outage => Kind::Other,
         };
         Self { time, kind }
     }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use audit::EventName;
 use base::sync::lock;
 use base::time::Timestamp;
 use client::{AcceptedLog, Client, ClientError, LoggedRequest, News, Unproved};
@@ -312,7 +313,10 @@ fn logged(request: &LoggedRequest) -> Logged {
         what: request.what(),
         keyid: request.note.keyid.clone(),
         signed_after: request.signed_after().try_into().unwrap_or(Seconds::MAX),
-        is_grave: !matches!(&*request.event, "client-share" | "identity-revoked"),
+        is_grave: !matches!(
+            EventName::parse(&request.event),
+            Some(EventName::ClientShare | EventName::IdentityRevoked)
+        ),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Anomalies for an auditor to review. The rules are fixed and named, so that two auditors get the same findings.
 
-use audit::Entry;
+use audit::{Entry, EventName};
 use base::words::agreeing;
 use serde_json::{Map, Value};
 
@@ -137,6 +137,8 @@ impl Watch {
         fields: &Map<String, Value>,
         gap: Option<&Gap>,
     ) -> Vec<Anomaly> {
+        use EventName::*;
+
         let mut found = Vec::new();
         let mut say = |rule, what: String| {
             found.push(Anomaly {
@@ -158,9 +160,12 @@ impl Watch {
         let unsigned = |first| format!("the entries from {first} up to this one had no checkpoint");
         let of_hsm = |done: &str| format!("HSM {} was {done} by {}", said("hsm"), operator(fields));
 
-        match entry.event {
-            "unsigned-found" => say("unsigned", unsigned(said("first"))),
-            "start" => {
+        let Some(event) = entry.event else {
+            return found;
+        };
+        match event {
+            UnsignedFound => say("unsigned", unsigned(said("first"))),
+            Start => {
                 if fields.contains_key("unsigned") {
                     say("unsigned", unsigned(said("unsigned")));
                 }
@@ -186,7 +191,7 @@ impl Watch {
                     say("other-program", what);
                 }
             }
-            "unlocked" if fields.contains_key("log_key_check") => {
+            Unlocked if fields.contains_key("log_key_check") => {
                 let key = said("log_key_check");
                 let before = self.log_key.replace(key.clone());
                 if before.is_some_and(|before| before != key) {
@@ -194,7 +199,7 @@ impl Watch {
                     say("log-trouble", what.to_owned());
                 }
             }
-            "config-reloaded" => {
+            ConfigReloaded => {
                 let waiting = fields.get("waiting").and_then(|keys| keys.as_array());
                 let keys =
                     Vec::from_iter(waiting.into_iter().flatten().filter_map(|key| key.as_str()));
@@ -210,12 +215,12 @@ impl Watch {
                     ),
                 );
             }
-            "customer-resumed" => {
+            CustomerResumed => {
                 let what = format!("{} was resumed by {}", said("customer"), operator(fields));
                 say("resumed", what);
             }
-            "start-refused" => say("refused-start", said("reason")),
-            "unlock-share" if !matches!(said("verdict").as_str(), "accepted" | "duplicate") => {
+            StartRefused => say("refused-start", said("reason")),
+            UnlockShare if !matches!(said("verdict").as_str(), "accepted" | "duplicate") => {
                 let what = format!(
                     "share {} of {}: {}",
                     said("slot"),
@@ -224,8 +229,8 @@ impl Watch {
                 );
                 say("share-refused", what);
             }
-            "unlock-failed" => say("unlock-failed", said("reason")),
-            "log-repaired" => {
+            UnlockFailed => say("unlock-failed", said("reason")),
+            LogRepaired => {
                 say(
                     "log-trouble",
                     format!(
@@ -234,7 +239,7 @@ impl Watch {
                     ),
                 );
             }
-            "log-unblocked" => {
+            LogUnblocked => {
                 let what = format!(
                     "{} failed: {}; {} unblocked the log",
                     said("operation"),
@@ -243,7 +248,7 @@ impl Watch {
                 );
                 say("log-trouble", what);
             }
-            "clock-fault" => {
+            ClockFault => {
                 let what = format!(
                     "clock fault ({}): it read {}, expected about {}",
                     said("fault"),
@@ -252,7 +257,7 @@ impl Watch {
                 );
                 say("log-trouble", what);
             }
-            "clock-confirmed" => say(
+            ClockConfirmed => say(
                 "log-trouble",
                 format!(
                     "{} confirmed that {} is the correct time",
@@ -260,7 +265,7 @@ impl Watch {
                     said("wall")
                 ),
             ),
-            "outage" => say(
+            Outage => say(
                 "log-trouble",
                 format!(
                     "nothing was issued for {} s: {}",
@@ -268,22 +273,22 @@ impl Watch {
                     said("reason")
                 ),
             ),
-            "change-recovered" => say(
+            ChangeRecovered => say(
                 "log-trouble",
                 format!("found after a crash: {}", said("change")),
             ),
-            "restored" => say(
+            Restored => say(
                 "recovery",
                 format!("restored from backup {}", said("backup")),
             ),
-            "ceremony-recover" => say(
+            CeremonyRecover => say(
                 "recovery",
                 format!("recovered on another HSM from backup {}", said("backup")),
             ),
-            "hsm-added" => say("hsm-change", of_hsm("added")),
-            "hsm-removed" => say("hsm-change", of_hsm("removed")),
-            "hsm-declared-gone" => say("hsm-change", of_hsm("declared gone")),
-            "hsm-reclaimed" => {
+            HsmAdded => say("hsm-change", of_hsm("added")),
+            HsmRemoved => say("hsm-change", of_hsm("removed")),
+            HsmDeclaredGone => say("hsm-change", of_hsm("declared gone")),
+            HsmReclaimed => {
                 let what = format!(
                     "{} reclaimed HSM {} for this machine",
                     operator(fields),
@@ -291,7 +296,7 @@ impl Watch {
                 );
                 say("hsm-change", what);
             }
-            "master-key-retired" => {
+            MasterKeyRetired => {
                 let by = if fields.contains_key("split") {
                     format!("split {}", said("split"))
                 } else {
@@ -304,15 +309,15 @@ impl Watch {
                 );
                 say("key-retired", what);
             }
-            "admin-pin-used" => say(
+            AdminPinUsed => say(
                 "powerful-act",
                 format!("the SO PIN was used for {}", said("purpose")),
             ),
-            "user-pin-reset" => say(
+            UserPinReset => say(
                 "powerful-act",
                 format!("the user PIN of {} was reset", said("hsm")),
             ),
-            "split-dealt" => say(
+            SplitDealt => say(
                 "powerful-act",
                 format!(
                     "master key {} of {} was dealt to the members of split {}",
@@ -321,13 +326,13 @@ impl Watch {
                     said("split")
                 ),
             ),
-            "log-key-exported" => {
+            LogKeyExported => {
                 say(
                     "powerful-act",
                     format!("the log key was exported to {}", operator(fields)),
                 );
             }
-            "drill" if said("outcome") != "good" => {
+            Drill if said("outcome") != "good" => {
                 say(
                     "drill",
                     format!(
@@ -337,11 +342,18 @@ impl Watch {
                     ),
                 );
             }
-            "drill-overdue" => say(
+            DrillOverdue => say(
                 "drill",
                 format!("the {} set's drill is overdue", said("kind")),
             ),
-            _ => {}
+            CeremonyInit | Stop | SessionOpened | SessionExtended | SessionClosed | UnlockShare
+            | Unlocked | Locked | CustomerAdded | CustomerSuspended | PolicyChanged | KeyAdded
+            | KeyRevoked | IdentityRevoked | RevocationLifted | MasterKeyCreated | SplitJoined
+            | SplitSigned | SplitClosed | SplitFinished | BackupMade | Drill | ReshareOpened
+            | ReshareConsent | ReshareKey | ReshareConfirmed | ReshareWaiver | ReshareClosed
+            | Reshared | HsmChangeOpened | HsmChangeSigned | HsmChangeClosed | SealKeyDestroyed
+            | AdminRenewed | ClientShare | ServerShare | TimePermits | Refused | RefusalCounts
+            | AnchorAdded | ShardOpened => {}
         }
 
         found

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, Timestamp};
+use audit::{Entry, EventName, Timestamp};
 use serde_json::{Map, Value};
 
 use super::facts::text;
@@ -38,11 +38,11 @@ impl CustomerWatch {
         let said = |name| text(fields, name);
 
         let (rule, what) = match entry.event {
-            "customer-added" => {
+            Some(EventName::CustomerAdded) => {
                 self.newest = Some((said("customer"), entry.generation()));
                 return None;
             }
-            "master-key-created" => {
+            Some(EventName::MasterKeyCreated) => {
                 let share = if fields.contains_key("split") {
                     ServerShare::OfSplit
                 } else {
@@ -52,12 +52,14 @@ impl CustomerWatch {
                 self.server_shares.insert(master_key, share);
                 return None;
             }
-            "server-share" => ("server-share", self.fetched(entry, fields)?),
-            "revocation-lifted" => {
+            Some(EventName::ServerShare) => ("server-share", self.fetched(entry, fields)?),
+            Some(EventName::RevocationLifted) => {
                 let what = format!("signing key {} lifted a revocation", said("keyid"));
                 ("lift", what)
             }
-            "key-added" if self.newest != Some((said("customer"), entry.generation())) => {
+            Some(EventName::KeyAdded)
+                if self.newest != Some((said("customer"), entry.generation())) =>
+            {
                 ("signing-key", new_signing_key(fields))
             }
             _ => return None,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use audit::{Entry, IdentityTag};
+use audit::{Entry, EventName, IdentityTag};
 use serde_json::{Map, Value};
 
 use super::facts::text;
@@ -78,12 +78,12 @@ impl Enrolments {
         let said = |name| text(fields, name);
 
         match entry.event {
-            "client-share" => return self.fetched(entry, fields),
-            "split-dealt" => {
+            Some(EventName::ClientShare) => return self.fetched(entry, fields),
+            Some(EventName::SplitDealt) => {
                 let (_, origin) = self.secret_of(entry);
                 self.dealt.insert(said("split"), origin);
             }
-            "master-key-created" => {
+            Some(EventName::MasterKeyCreated) => {
                 let origin = self.dealt.remove(&said("split"))?;
                 self.origins.insert((said("customer"), said("key")), origin);
             }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use audit::{Entry, Timestamp};
+use audit::{Entry, EventName, Timestamp};
 use auditor::Impossible;
 use serde_json::{Map, Value};
 
@@ -262,12 +262,18 @@ impl Facts {
         let day = self.period.day_of(entry.wall());
         let place = Place::of(entry.event);
         let is_counted = matches!(place, Place::Activity | Place::Refusals);
-        if day.is_none() && is_counted && !matches!(entry.event, "server-share" | "client-share") {
+        if day.is_none()
+            && is_counted
+            && !matches!(
+                entry.event,
+                Some(EventName::ServerShare | EventName::ClientShare)
+            )
+        {
             return;
         }
 
         let fields = entry.fields();
-        if let "ceremony-init" | "ceremony-recover" = entry.event {
+        if let Some(EventName::CeremonyInit | EventName::CeremonyRecover) = entry.event {
             self.name = Some(text(&fields, "name"));
         }
         if place == Place::Backups {
@@ -278,15 +284,17 @@ impl Facts {
 
         // A start does not settle a change of HSMs: after a crash, the authority may still log the commit.
         match entry.event {
-            "hsm-added" | "hsm-removed" => self.uncommitted = None,
-            "hsm-change-opened" | "hsm-change-closed" => self.notice_uncommitted(),
+            Some(EventName::HsmAdded | EventName::HsmRemoved) => self.uncommitted = None,
+            Some(EventName::HsmChangeOpened | EventName::HsmChangeClosed) => {
+                self.notice_uncommitted()
+            }
             _ => {}
         }
 
         let Some(day) = day else {
             return;
         };
-        if entry.event == "hsm-change-opened" {
+        if entry.event == Some(EventName::HsmChangeOpened) {
             self.uncommitted = Some(Anomaly::uncommitted(entry, &fields));
         }
         self.notice(found);
@@ -400,8 +408,8 @@ impl Facts {
         sums
     }
 
-    fn count(&mut self, day: usize, event: &str, fields: &Map<String, Value>) {
-        if event == "refusal-counts" {
+    fn count(&mut self, day: usize, event: Option<EventName>, fields: &Map<String, Value>) {
+        if event == Some(EventName::RefusalCounts) {
             let counts = fields.get("counts").and_then(Value::as_object);
             for (problem, count) in counts.into_iter().flatten() {
                 let count = count.as_u64().unwrap_or_default();
@@ -424,11 +432,11 @@ impl Facts {
         let issued = days.entry(day).or_default();
 
         match event {
-            "client-share" => issued.client_shares += 1,
-            "server-share" => issued.server_shares += 1,
-            "identity-revoked" => issued.revocations += 1,
-            "revocation-lifted" => issued.lifts += 1,
-            "time-permits" => {
+            Some(EventName::ClientShare) => issued.client_shares += 1,
+            Some(EventName::ServerShare) => issued.server_shares += 1,
+            Some(EventName::IdentityRevoked) => issued.revocations += 1,
+            Some(EventName::RevocationLifted) => issued.lifts += 1,
+            Some(EventName::TimePermits) => {
                 let count = |name: &str| {
                     let identities = fields.get(name).and_then(Value::as_array);
                     identities.map_or(0, Vec::len) as u64
@@ -462,7 +470,7 @@ impl Facts {
             vec![
                 entry.index.to_string(),
                 moment(entry.wall()),
-                entry.event.to_owned(),
+                entry.event_text().to_owned(),
                 auditor::holders(fields).join(", "),
                 details,
             ]

@@ -1,6 +1,6 @@
 //! Where each event appears on the page, and with what text.
 
-use audit::Timestamp;
+use audit::{EventName, Timestamp};
 use serde_json::{Map, Value};
 
 use super::html::moment;
@@ -25,28 +25,32 @@ pub(super) enum Place {
 
 impl Place {
     /// The section in which an event appears. Every event in the schema has one.
-    pub(super) fn of(event: &str) -> Self {
+    pub(super) fn of(event: Option<EventName>) -> Self {
+        use EventName::*;
+
+        let Some(event) = event else {
+            return Self::Unknown;
+        };
         match event {
-            "client-share" | "server-share" | "time-permits" | "identity-revoked"
-            | "revocation-lifted" => Self::Activity,
-            "refused" | "refusal-counts" => Self::Refusals,
-            "backup-made" => Self::Backups,
-            "session-opened" | "session-extended" | "session-closed" | "unlock-share"
-            | "unlocked" | "unlock-failed" | "locked" => Self::Unlocks,
-            "ceremony-init" | "ceremony-recover" | "reshare-opened" | "reshare-consent"
-            | "reshare-key" | "reshare-confirmed" | "reshare-waiver" | "reshare-closed"
-            | "reshared" | "drill" | "drill-overdue" | "restored" => Self::Ceremonies,
-            "hsm-change-opened" | "hsm-change-signed" | "hsm-change-closed" | "hsm-added"
-            | "hsm-removed" | "hsm-declared-gone" | "seal-key-destroyed" | "admin-pin-used"
-            | "admin-renewed" | "user-pin-reset" | "hsm-reclaimed" => Self::Hsms,
-            "customer-added" | "customer-suspended" | "customer-resumed" | "policy-changed"
-            | "key-added" | "key-revoked" | "master-key-created" | "master-key-retired"
-            | "split-joined" | "split-signed" | "split-closed" | "split-dealt"
-            | "split-finished" | "change-recovered" => Self::Changes,
-            "start" | "start-refused" | "config-reloaded" | "stop" | "anchor-added"
-            | "log-repaired" | "log-unblocked" | "unsigned-found" | "log-key-exported"
-            | "shard-opened" | "clock-fault" | "clock-confirmed" | "outage" => Self::Service,
-            _ => Self::Unknown,
+            ClientShare | ServerShare | TimePermits | IdentityRevoked | RevocationLifted => {
+                Self::Activity
+            }
+            Refused | RefusalCounts => Self::Refusals,
+            BackupMade => Self::Backups,
+            SessionOpened | SessionExtended | SessionClosed | UnlockShare | Unlocked
+            | UnlockFailed | Locked => Self::Unlocks,
+            CeremonyInit | CeremonyRecover | ReshareOpened | ReshareConsent | ReshareKey
+            | ReshareConfirmed | ReshareWaiver | ReshareClosed | Reshared | Drill
+            | DrillOverdue | Restored => Self::Ceremonies,
+            HsmChangeOpened | HsmChangeSigned | HsmChangeClosed | HsmAdded | HsmRemoved
+            | HsmDeclaredGone | SealKeyDestroyed | AdminPinUsed | AdminRenewed | UserPinReset
+            | HsmReclaimed => Self::Hsms,
+            CustomerAdded | CustomerSuspended | CustomerResumed | PolicyChanged | KeyAdded
+            | KeyRevoked | MasterKeyCreated | MasterKeyRetired | SplitJoined | SplitSigned
+            | SplitClosed | SplitDealt | SplitFinished | ChangeRecovered => Self::Changes,
+            Start | StartRefused | ConfigReloaded | Stop | AnchorAdded | LogRepaired
+            | LogUnblocked | UnsignedFound | LogKeyExported | ShardOpened | ClockFault
+            | ClockConfirmed | Outage => Self::Service,
         }
     }
 }
@@ -251,9 +255,16 @@ mod tests {
     #[test]
     fn every_event_of_the_schema_has_its_place() {
         for event in audit::Event::NAMES {
-            assert_ne!(Place::of(event), Place::Unknown, "{event}");
+            assert_ne!(
+                Place::of(EventName::parse(event)),
+                Place::Unknown,
+                "{event}"
+            );
         }
-        assert_eq!(Place::of("of-a-later-version"), Place::Unknown);
+        assert_eq!(
+            Place::of(EventName::parse("of-a-later-version")),
+            Place::Unknown
+        );
     }
 
     #[test]

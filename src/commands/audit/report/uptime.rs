@@ -1,23 +1,28 @@
 //! The authority's uptime and downtime, derived from its log entries.
 
-use audit::Timestamp;
+use audit::{EventName, Timestamp};
 
 const A_DAY: u64 = 86_400_000;
 
-/// Events written while the authority is down, or by the authority before it logs its start.
-const BEFORE_A_START: [&str; 11] = [
-    "admin-pin-used",
-    "admin-renewed",
-    "anchor-added",
-    "hsm-reclaimed",
-    "log-repaired",
-    "log-unblocked",
-    "restored",
-    "start-refused",
-    "unsigned-found",
-    "user-pin-reset",
-    "ceremony-recover",
-];
+/// Whether the event is written while the authority is down, or by the authority before it logs its start.
+fn precedes_start(event: EventName) -> bool {
+    use EventName::*;
+
+    match event {
+        AdminPinUsed | AdminRenewed | AnchorAdded | HsmReclaimed | LogRepaired | LogUnblocked
+        | Restored | StartRefused | UnsignedFound | UserPinReset | CeremonyRecover => true,
+        CeremonyInit | Start | ConfigReloaded | Stop | SessionOpened | SessionExtended
+        | SessionClosed | UnlockShare | Unlocked | UnlockFailed | Locked | CustomerAdded
+        | CustomerSuspended | CustomerResumed | PolicyChanged | KeyAdded | KeyRevoked
+        | IdentityRevoked | RevocationLifted | MasterKeyCreated | MasterKeyRetired
+        | SplitJoined | SplitSigned | SplitClosed | SplitDealt | SplitFinished | BackupMade
+        | Drill | DrillOverdue | ChangeRecovered | ReshareOpened | ReshareConsent | ReshareKey
+        | ReshareConfirmed | ReshareWaiver | ReshareClosed | Reshared | HsmChangeOpened
+        | HsmChangeSigned | HsmChangeClosed | HsmAdded | HsmRemoved | HsmDeclaredGone
+        | SealKeyDestroyed | LogKeyExported | ClientShare | ServerShare | TimePermits | Refused
+        | RefusalCounts | ShardOpened | ClockFault | ClockConfirmed | Outage => false,
+    }
+}
 
 /// Whether the authority is running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,7 +74,7 @@ pub(super) struct Uptime(State);
 
 impl Uptime {
     /// Takes the next entry, and returns the gap before it, if any.
-    pub(super) fn take(&mut self, event: &str, time: Timestamp) -> Option<Gap> {
+    pub(super) fn take(&mut self, event: Option<EventName>, time: Timestamp) -> Option<Gap> {
         let gap = |from, kind| {
             Some(Gap {
                 from,
@@ -80,19 +85,19 @@ impl Uptime {
 
         let before = self.0;
         self.0 = match (event, before) {
-            ("ceremony-init", _) => State::New,
-            ("stop", _) => State::Stopped(time),
-            ("start", _) => State::Up(time),
+            (Some(EventName::CeremonyInit), _) => State::New,
+            (Some(EventName::Stop), _) => State::Stopped(time),
+            (Some(EventName::Start), _) => State::Up(time),
             // This may be the first entry of a new log.
-            ("restored" | "ceremony-recover", State::Unknown) => State::New,
-            (event, state) if BEFORE_A_START.contains(&event) => state,
+            (Some(EventName::Restored | EventName::CeremonyRecover), State::Unknown) => State::New,
+            (Some(event), state) if precedes_start(event) => state,
             (_, State::Unknown | State::Up(_)) => State::Up(time),
             (_, state) => state,
         };
 
         match (event, before, self.0) {
-            ("start", State::Up(last), _) => gap(last, GapKind::Killed),
-            ("start", State::Stopped(since), _) => gap(since, GapKind::Stopped),
+            (Some(EventName::Start), State::Up(last), _) => gap(last, GapKind::Killed),
+            (Some(EventName::Start), State::Stopped(since), _) => gap(since, GapKind::Stopped),
             (_, State::Up(last), State::Up(now) | State::Stopped(now))
                 if now.unix_millis() - last.unix_millis() >= A_DAY =>
             {
@@ -112,7 +117,10 @@ mod tests {
         let mut uptime = Uptime::default();
         let hour = |time: Timestamp| time.unix_millis() / 3_600_000;
         let found = events.iter().filter_map(|(event, hours)| {
-            uptime.take(event, Timestamp::from_unix_millis(hours * 3_600_000))
+            uptime.take(
+                EventName::parse(event),
+                Timestamp::from_unix_millis(hours * 3_600_000),
+            )
         });
         found
             .map(|gap| (hour(gap.from), hour(gap.to), gap.kind))

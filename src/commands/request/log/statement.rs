@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use audit::EventName;
 use base::Result;
 use base::error::failed;
 use base::time::unix_seconds;
@@ -111,11 +112,11 @@ impl Statement {
                 .days
                 .entry(request.time.to_string()[..10].to_owned())
                 .or_default();
-            *match &*request.event {
-                "client-share" => &mut day.client_shares,
-                "server-share" => &mut day.server_shares,
-                "identity-revoked" => &mut day.revoked,
-                "revocation-lifted" => &mut day.lifted,
+            *match EventName::parse(&request.event) {
+                Some(EventName::ClientShare) => &mut day.client_shares,
+                Some(EventName::ServerShare) => &mut day.server_shares,
+                Some(EventName::IdentityRevoked) => &mut day.revoked,
+                Some(EventName::RevocationLifted) => &mut day.lifted,
                 _ => &mut day.splits,
             } += 1;
 

@@ -76,7 +76,7 @@ fn every_event_of_the_schema_is_told_in_its_section() {
         rest.split_once("</section>").unwrap().0.contains(what)
     };
     for name in &all {
-        let id = match Place::of(name) {
+        let id = match Place::of(audit::EventName::parse(name)) {
             Place::Activity | Place::Refusals | Place::Backups => continue,
             place => format!("{place:?}").to_lowercase(),
         };
