@@ -14,7 +14,7 @@ use login_server::verifier;
 use login_server::verifier::operator::Order;
 use operator_protocol::armour::LONGEST_ARMOUR;
 
-use crate::doctor::{self, Finding, Level};
+use crate::doctor::{self, DoctorTopic, Finding, Level};
 
 /// Where systemd does not run the services, this variable may say how they are started.
 pub(crate) const START_WITH: &str = "DTA_START_WITH";
@@ -121,14 +121,21 @@ pub(crate) fn read<T>(file: &Path, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
 pub(crate) fn check(site: &Site, levels: &[Level]) -> Result {
     let mut findings = doctor::examine(site);
     // The command's last screen lists what to keep.
-    findings.retain(|finding| finding.topic != "kept");
+    findings.retain(|finding| finding.topic != DoctorTopic::Kept);
 
     // An outdated backup keeps no instance from starting, and a later step may be the one that renews it. An alarm is
     // answered by new keys, which come after the restore. So does the rest of an unfinished change of keys. Permits
     // come by themselves once the D-TAs serve the login service again.
     for finding in &mut findings {
         if finding.level == Level::Fail
-            && ["backup", "copy", "permits", "logs", "keys"].contains(&finding.topic)
+            && matches!(
+                finding.topic,
+                DoctorTopic::Backup
+                    | DoctorTopic::Copy
+                    | DoctorTopic::Permits
+                    | DoctorTopic::Logs
+                    | DoctorTopic::Keys
+            )
         {
             finding.level = Level::Warn;
         }

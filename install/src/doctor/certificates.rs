@@ -7,10 +7,10 @@ use base::error::causes;
 use login::settings::Origin;
 use server_support::certificates::{CA_FILE, Certificate, Trust};
 
-use super::{Level, Visit, in_time};
+use super::{DoctorTopic, Level, Visit, in_time};
 use crate::certificate::{Listener, is_trusted, served_at};
 
-const TOPIC: &str = "certificate";
+const TOPIC: DoctorTopic = DoctorTopic::Certificate;
 const RENEW: &str = "get a new one, and run `dta certificate install --tls-cert FILE --tls-key FILE`; no restart is needed";
 
 impl Visit<'_> {

@@ -2,7 +2,7 @@
 
 use quorum::ManifestChain;
 
-use super::{Level, Visit};
+use super::{DoctorTopic, Level, Visit};
 
 impl Visit<'_> {
     /// Warns of an unlock set that an earlier release dealt after the initial key ceremony. The D-TA works with such a
@@ -13,7 +13,7 @@ impl Visit<'_> {
         if !chain.is_pinned() {
             self.say(
                 Level::Warn,
-                "holders",
+                DoctorTopic::Holders,
                 format!("the shares of epoch {epoch} do not pin their manifest, so former holders can deceive a holder who has no .seen file"),
                 "once the authority runs this release, reshare, if you like to the same holders (docs/guide/ceremonies/reshare.md)",
             );
@@ -21,7 +21,7 @@ impl Visit<'_> {
             // One in 16 million of the earlier releases' random ids looks marked.
             self.say(
                 Level::Warn,
-                "holders",
+                DoctorTopic::Holders,
                 format!("the set id of epoch {epoch} does not fit its manifest, so holders with this release refuse every request"),
                 "have the holders use release 0.5.0 until they have reshared (docs/specification/ceremonies.md)",
             );

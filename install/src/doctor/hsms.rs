@@ -6,10 +6,10 @@ use ceremony::cli::LACKS_A_GROUP;
 use hsm::{HsmChild, HsmClient, HsmError};
 use operator_protocol::operator::{HsmCheckpoint, HsmHealth, StatusReport};
 
-use super::{Level, Visit, in_time};
+use super::{DoctorTopic, Level, Visit, in_time};
 use crate::hsms::HsmService;
 
-const TOPIC: &str = "hsm";
+const TOPIC: DoctorTopic = DoctorTopic::Hsm;
 
 impl Visit<'_> {
     /// Whether `hsm_socket` leads to another configuration than this directory's `hsm.toml`. That file is then a spare's,
@@ -106,7 +106,7 @@ impl Visit<'_> {
             ),
             Some(HsmCheckpoint::Failed { reason }) => self.say(
                 Level::Warn,
-                "kept",
+                DoctorTopic::Kept,
                 format!(
                     "the HSM did not store the last checkpoint, so an older snapshot of this machine could start \
                      unnoticed: {reason}"
@@ -115,7 +115,7 @@ impl Visit<'_> {
             ),
             None => self.say(
                 Level::Warn,
-                "kept",
+                DoctorTopic::Kept,
                 "cannot tell whether the HSM would reveal an older snapshot, because the authority runs an earlier release",
                 "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
             ),

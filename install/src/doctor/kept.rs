@@ -3,11 +3,11 @@
 use cli_support::{Kind, Site};
 use operator_protocol::operator::{DrillStatus, HsmState, StatusReport};
 
-use super::{Level, Visit, in_time};
+use super::{DoctorTopic, Level, Visit, in_time};
 use crate::backup::kept::{self, KeepList};
 use crate::hsms::CurrentHsm;
 
-const TOPIC: &str = "kept";
+const TOPIC: DoctorTopic = DoctorTopic::Kept;
 
 /// A finding's text and its remedy.
 type Warning = (String, String);
@@ -55,7 +55,7 @@ impl Visit<'_> {
 
     fn has_hsm_failed(&self) -> bool {
         let mut findings = self.findings.iter();
-        findings.any(|one| one.topic == "hsm" && one.level == Level::Fail)
+        findings.any(|one| one.topic == DoctorTopic::Hsm && one.level == Level::Fail)
     }
 }
 

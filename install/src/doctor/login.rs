@@ -12,7 +12,7 @@ use login_server::verifier::operator::{Apps, Order};
 use login_server::verifier::{self, Cluster, Loaded, Status, database, standing, summary};
 
 use super::outages::silence;
-use super::{Level, Visit};
+use super::{DoctorTopic, Level, Visit};
 use crate::certificate::{Listener, is_trusted};
 use crate::setup::key_set;
 
@@ -49,7 +49,7 @@ impl Visit<'_> {
             );
             self.say(
                 Level::Warn,
-                "console",
+                DoctorTopic::Console,
                 what,
                 "name that CA's certificate as `ca_file` in console.toml",
             );
@@ -63,7 +63,7 @@ impl Visit<'_> {
         {
             if self.is_disabled("console") {
                 let start = format!("systemctl enable --now dta-console@{}", self.name);
-                self.say(Level::Next, "console", "it is off", start);
+                self.say(Level::Next, DoctorTopic::Console, "it is off", start);
             } else {
                 self.does_not_answer(self.level_when_down(true), "console", why);
             }
@@ -78,18 +78,28 @@ impl Visit<'_> {
             let what = format!(
                 "the console is the application {id}, but `help_desk.application` is {named}"
             );
-            self.say(Level::Fail, "console", what, "make the two the same");
+            self.say(
+                Level::Fail,
+                DoctorTopic::Console,
+                what,
+                "make the two the same",
+            );
         }
 
         let shares_the_user = user.is_some() && user == self.user("verifier");
         if shares_the_user {
             let what =
                 "the console runs as the verifier's user, so an intruder there has every account";
-            self.say(Level::Warn, "console", what, MOVE);
+            self.say(Level::Warn, DoctorTopic::Console, what, MOVE);
         } else if verifier.help_desk.is_none() {
             // Without units, a console that is started as the verifier's user still works.
             let level = user.map_or(Level::Warn, |_| Level::Fail);
-            self.say(level, "console", "verifier.toml has no `[help_desk]`", MOVE);
+            self.say(
+                level,
+                DoctorTopic::Console,
+                "verifier.toml has no `[help_desk]`",
+                MOVE,
+            );
         } else if let Some(user) = user
             && verifier
                 .console_users()
@@ -97,7 +107,7 @@ impl Visit<'_> {
                 .all(|one| one.uid != user.uid)
         {
             let what = format!("`help_desk.users` in verifier.toml lacks {}", user.name);
-            self.say(Level::Fail, "permissions", what, "add that user");
+            self.say(Level::Fail, DoctorTopic::Permissions, what, "add that user");
         }
     }
 
@@ -119,7 +129,7 @@ impl Visit<'_> {
         if follows_the_guide && !keeps_domains {
             self.say(
                 Level::Fail,
-                "ldap",
+                DoctorTopic::Ldap,
                 "saslauthd drops the domain of a name, so the password of kim opens the entry of kim@corp.example",
                 "add -r to OPTIONS in /etc/default/saslauthd, and restart saslauthd",
             );
@@ -141,7 +151,7 @@ impl Visit<'_> {
         if absolute(&config.verifier_socket).ok() != absolute(&verifier.portal_socket).ok() {
             self.say(
                 Level::Fail,
-                "configuration",
+                DoctorTopic::Configuration,
                 "`verifier_socket` in portal.toml is not `portal_socket` in verifier.toml",
                 "make them the same",
             );
@@ -152,7 +162,7 @@ impl Visit<'_> {
         {
             self.say(
                 Level::Fail,
-                "permissions",
+                DoctorTopic::Permissions,
                 format!("`portal_users` in verifier.toml lacks {}", user.name),
                 "add that user",
             );
@@ -183,16 +193,19 @@ impl Visit<'_> {
             .for_each(|path| self.secret_file(path, level));
         self.data_directory("verifier", &config.state_dir, 100, 0o077);
 
-        for (kind, command) in [("mail", &config.mail_command), ("sms", &config.sms_command)] {
+        for (topic, key, command) in [
+            (DoctorTopic::Mail, "mail_command", &config.mail_command),
+            (DoctorTopic::Sms, "sms_command", &config.sms_command),
+        ] {
             if let Some(program) = command
                 .first()
                 .filter(|program| program.contains('/') && !Path::new(program).exists())
             {
                 self.say(
                     Level::Fail,
-                    kind,
+                    topic,
                     format!("cannot find {program}"),
-                    format!("install it, or correct `{kind}_command`"),
+                    format!("install it, or correct `{key}`"),
                 );
             }
         }
@@ -202,7 +215,7 @@ impl Visit<'_> {
         {
             self.say(
                 Level::Warn,
-                "database",
+                DoctorTopic::Database,
                 "any public CA or CA of this system can vouch for PostgreSQL, and a false server gets the password in the clear",
                 "set `database.ca_file` in verifier.toml to the certificate of the servers' own CA, and restart the verifier",
             );
@@ -222,7 +235,7 @@ impl Visit<'_> {
             }
             _ => {
                 if let Some(Some(durability)) =
-                    self.attempt("database", database::durability(loaded))
+                    self.attempt(DoctorTopic::Database, database::durability(loaded))
                 {
                     self.durability(&durability);
                     self.pools(config, &durability, 1);
@@ -236,8 +249,15 @@ impl Visit<'_> {
                 None => self.start_by_hand("verifier and portal"),
             };
             let level = self.level_when_down(config.state_dir.join(database::SEEN).exists());
-            self.say(level, "service", "the verifier is not running", start);
-        } else if let Some(status) = status.and_then(|status| self.attempt("service", status)) {
+            self.say(
+                level,
+                DoctorTopic::Service,
+                "the verifier is not running",
+                start,
+            );
+        } else if let Some(status) =
+            status.and_then(|status| self.attempt(DoctorTopic::Service, status))
+        {
             self.logins(&status);
             if status.dtas.values().any(Option::is_some) {
                 self.proxy_of_shell(config);
@@ -249,7 +269,7 @@ impl Visit<'_> {
             let what = "a change of keys is not finished, and the old private keys are still here";
             self.say(
                 Level::Fail,
-                "keys",
+                DoctorTopic::Keys,
                 what,
                 "run the same `dta login change` again",
             );
@@ -258,7 +278,7 @@ impl Visit<'_> {
         if !config.require_proof {
             self.say(
                 Level::Warn,
-                "proof",
+                DoctorTopic::Proof,
                 "logins without a proof of x are accepted, so each account is worth ten guesses a month at any stolen token",
                 "once the portals and your own programs send the proof, set `require_proof = true`",
             );
@@ -271,13 +291,13 @@ impl Visit<'_> {
             verifier::ask::<Vec<String>>(config, &Order::CheckSettings(None)).unwrap_or_default()
         {
             let remedy = "if that is a slip, correct it with `dta app set`, in the console, or in verifier.toml";
-            self.say(Level::Warn, "names", doubt, remedy);
+            self.say(Level::Warn, DoctorTopic::Names, doubt, remedy);
         }
 
         if config.stock_clients && !apps.iter().any(|app| app.stock) {
             self.say(
                 Level::Warn,
-                "stock clients",
+                DoctorTopic::StockClients,
                 "MIRACL's client gets tokens for every application, with the user's name as `sub`",
                 "set `stock = true` in the [[app]] tables of those that use it",
             );
@@ -286,7 +306,7 @@ impl Visit<'_> {
         if apps.is_empty() {
             self.say(
                 Level::Next,
-                "applications",
+                DoctorTopic::Applications,
                 "none yet",
                 "dta app add NAME --redirect URL",
             );
@@ -304,7 +324,7 @@ impl Visit<'_> {
             let what = "none is sent, so nobody hears of a new device on their account";
             self.say(
                 Level::Next,
-                "mail",
+                DoctorTopic::Mail,
                 what,
                 "set `mail_command` in verifier.toml (docs/guide/login/users.md)",
             );
@@ -313,7 +333,7 @@ impl Visit<'_> {
         if !self.directory.join("console.toml").exists() {
             self.say(
                 Level::Next,
-                "console",
+                DoctorTopic::Console,
                 "this machine has none",
                 "follow docs/reference/by-hand/login.md, if a help desk needs one",
             );
@@ -347,19 +367,19 @@ impl Visit<'_> {
             "an earlier console has joined the groups of {} into one that nobody is in, which shuts their members out",
             app.id
         );
-        self.say(Level::Fail, "applications", what, remedy);
+        self.say(Level::Fail, DoctorTopic::Applications, what, remedy);
     }
 
     fn cluster(&mut self, cluster: &Cluster) {
         self.durability(&cluster.durability);
         match cluster.agrees() {
             true => self.ok(
-                "verifiers",
+                DoctorTopic::Verifiers,
                 format!("{} running, all alike", cluster.verifiers.len()),
             ),
             false => self.say(
                 Level::Warn,
-                "verifiers",
+                DoctorTopic::Verifiers,
                 summary::VERIFIERS_DIFFER,
                 "`dta status` lists them; copy the changed files to every machine, and reload",
             ),
@@ -368,7 +388,7 @@ impl Visit<'_> {
         for odd in cluster.verifiers.iter().filter_map(summary::oddity) {
             self.say(
                 Level::Warn,
-                "verifiers",
+                DoctorTopic::Verifiers,
                 odd,
                 "run `dta doctor` on that machine, and compare its files with another's",
             );
@@ -377,10 +397,10 @@ impl Visit<'_> {
 
     fn durability(&mut self, durability: &Durability) {
         match summary::risk(durability) {
-            None => self.ok("database", summary::NO_LOSS),
+            None => self.ok(DoctorTopic::Database, summary::NO_LOSS),
             Some(risk) => self.say(
                 Level::Warn,
-                "database",
+                DoctorTopic::Database,
                 risk,
                 "run PostgreSQL with fsync and `synchronous_standby_names = 'ANY 1 (a, b)'` (docs/guide/login/several-machines.md)",
             ),
@@ -414,7 +434,7 @@ impl Visit<'_> {
         } else {
             Level::Warn
         };
-        self.say(level, "connections", what, remedy);
+        self.say(level, DoctorTopic::Connections, what, remedy);
     }
 
     /// Reports the findings in the D-TAs' logs. `outages` has the remedy for each D-TA that is failing.
@@ -422,19 +442,20 @@ impl Visit<'_> {
         let mut findings = logs.findings.clone();
         let forgotten =
             crate::forgotten_customers(&self.directory.join("verifier.toml"), &findings);
-        findings
-            .unsuspended
-            .extend(self.attempt("keys", forgotten).unwrap_or_default());
+        findings.unsuspended.extend(
+            self.attempt(DoctorTopic::Keys, forgotten)
+                .unwrap_or_default(),
+        );
 
         if let Some(alarm) = summary::theft(&logs.findings) {
             let remedy = format!("{}. {}", summary::GET_NEW_KEYS, summary::UNLESS_MOVED);
-            self.say(Level::Fail, "logs", alarm, remedy);
+            self.say(Level::Fail, DoctorTopic::Logs, alarm, remedy);
         } else if let Some(untold) = summary::untold(&logs.findings) {
             let remedy = "compare the shares and revocations that `dta request log` counts with your enrolments, and run `dta login acknowledge`";
-            self.say(Level::Warn, "logs", untold, remedy);
+            self.say(Level::Warn, DoctorTopic::Logs, untold, remedy);
         } else if logs.unchecked.is_empty() && findings.unsuspended.is_empty() {
             self.ok(
-                "logs",
+                DoctorTopic::Logs,
                 "the D-TAs have logged no use of the signing key by others",
             );
         }
@@ -447,7 +468,7 @@ impl Visit<'_> {
             } else {
                 Level::Fail
             };
-            self.say(level, "logs", what, summary::HAVE_IT_SUSPENDED);
+            self.say(level, DoctorTopic::Logs, what, summary::HAVE_IT_SUSPENDED);
         }
 
         for (dta, unchecked) in logs.unchecked.iter().filter(|(_, one)| one.is_overdue()) {
@@ -455,7 +476,7 @@ impl Visit<'_> {
             let remedy = outages.get(dta.as_str()).copied();
             self.say(
                 Level::Warn,
-                "logs",
+                DoctorTopic::Logs,
                 summary::blind_spot(dta, unchecked),
                 remedy.unwrap_or("have its operators upgrade it, or verify its audit log"),
             );
@@ -469,7 +490,7 @@ impl Visit<'_> {
             } else {
                 Level::Warn
             };
-            self.say(level, "permits", permits, summary::GET_PERMITS);
+            self.say(level, DoctorTopic::Permits, permits, summary::GET_PERMITS);
         } else if let Some(until) = status.counts.covered_until {
             let level = if until - verifier::now() > 2 * DAY {
                 Level::Ok
@@ -478,7 +499,7 @@ impl Visit<'_> {
             };
             self.say(
                 level,
-                "permits",
+                DoctorTopic::Permits,
                 format!("everybody is covered until {}", moment(until)),
                 "ask the D-TAs for a week, with `dta login request --permit-days 7` (docs/reference/login/permits.md)",
             );
@@ -510,18 +531,18 @@ impl Visit<'_> {
         let any_remedy = remedies.values().next().map_or(see_to_it, String::as_str);
 
         match health.reason.as_deref() {
-            None if status.is_out_of_permits() => self.ok("service", "sessions and refresh tokens still work"),
-            None => self.ok("service", "people can log in"),
+            None if status.is_out_of_permits() => self.ok(DoctorTopic::Service, "sessions and refresh tokens still work"),
+            None => self.ok(DoctorTopic::Service, "people can log in"),
             Some("database") => self.say(
                 Level::Fail,
-                "service",
+                DoctorTopic::Service,
                 "the database cannot be written, or something else has changed it",
                 "the verifier's log has the cause; free disk space, connect PostgreSQL's synchronous standby, or `dta restore FILE`",
             ),
-            Some(standing::KEEPS_OUT) => self.say(Level::Fail, "service", standing::OTHER_KEY, standing::OTHER_KEY_REMEDY),
+            Some(standing::KEEPS_OUT) => self.say(Level::Fail, DoctorTopic::Service, standing::OTHER_KEY, standing::OTHER_KEY_REMEDY),
             Some(_) if !counts.waiting_for.is_empty() => self.say(
                 Level::Fail,
-                "service",
+                DoctorTopic::Service,
                 format!(
                     "the database was restored, and lacks revocations that only {} may know",
                     counts.waiting_for.join(", ")
@@ -530,7 +551,7 @@ impl Visit<'_> {
             ),
             Some(_) => self.say(
                 Level::Fail,
-                "service",
+                DoctorTopic::Service,
                 "no D-TA has sent its revocations since the start",
                 any_remedy,
             ),
@@ -546,7 +567,7 @@ impl Visit<'_> {
         if !unapplied.is_empty() {
             self.say(
                 Level::Warn,
-                "applications",
+                DoctorTopic::Applications,
                 format!(
                     "the change of {} in verifier.toml is not in force",
                     unapplied.join(", ")
@@ -561,7 +582,7 @@ impl Visit<'_> {
             .and_then(summary::import_trouble)
         {
             let remedy = "read `journalctl -u 'dta-login-*port@*'`, and import the list again";
-            self.say(Level::Warn, "import", trouble, remedy);
+            self.say(Level::Warn, DoctorTopic::Import, trouble, remedy);
         }
 
         for (dta, trouble) in dtas
@@ -572,21 +593,26 @@ impl Visit<'_> {
                 Some(_) => trouble.clone(),
                 None => format!("nobody can enrol: {trouble}"),
             };
-            self.say(Level::Warn, "D-TA", finding, remedy_at(dta));
+            self.say(Level::Warn, DoctorTopic::Dta, finding, remedy_at(dta));
         }
 
         if let Some(spare) = *spare {
             let level = if spare < 0 { Level::Warn } else { Level::Ok };
-            self.say(level, "group", summary::room(spare), any_remedy);
+            self.say(level, DoctorTopic::Group, summary::room(spare), any_remedy);
         }
         if *lacks_lists == Some(true) {
-            self.say(Level::Warn, "revocations", summary::FEW_LISTS, any_remedy);
+            self.say(
+                Level::Warn,
+                DoctorTopic::Revocations,
+                summary::FEW_LISTS,
+                any_remedy,
+            );
         }
 
         if counts.owed > 0 {
             self.say(
                 Level::Warn,
-                "revocations",
+                DoctorTopic::Revocations,
                 format!("{} not yet delivered to a D-TA", counts.owed),
                 "if the D-TA answers, check that the signing key has its revoke role",
             );
@@ -594,7 +620,12 @@ impl Visit<'_> {
 
         self.permits(status);
         if counts.users == 0 {
-            self.say(Level::Next, "users", "none yet", "dta user add alice");
+            self.say(
+                Level::Next,
+                DoctorTopic::Users,
+                "none yet",
+                "dta user add alice",
+            );
         }
     }
 }

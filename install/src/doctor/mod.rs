@@ -127,11 +127,63 @@ pub(crate) enum Level {
     Fail,
 }
 
+/// What a finding is about. The text and the JSON output show the same name.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, strum::Display, strum::IntoStaticStr)]
+#[serde(into = "&'static str")]
+#[strum(serialize_all = "lowercase")]
+pub(crate) enum DoctorTopic {
+    Applications,
+    Audit,
+    Backup,
+    Ceremony,
+    Certificate,
+    Clock,
+    Configuration,
+    Connections,
+    Console,
+    Copy,
+    Database,
+    Disk,
+    #[strum(serialize = "D-TA")]
+    Dta,
+    Group,
+    Holders,
+    Hsm,
+    Import,
+    Kept,
+    Keys,
+    Ldap,
+    Limits,
+    Logs,
+    Mail,
+    Monitoring,
+    Names,
+    Network,
+    Paths,
+    Permissions,
+    Permits,
+    Program,
+    Proof,
+    #[strum(serialize = "recovery key")]
+    RecoveryKey,
+    Restore,
+    Revocations,
+    Service,
+    Sms,
+    #[strum(serialize = "socket unit")]
+    SocketUnit,
+    #[strum(serialize = "stock clients")]
+    StockClients,
+    Units,
+    Users,
+    Verifiers,
+}
+
 #[derive(Serialize)]
 pub(crate) struct Finding {
     dta: String,
     pub(crate) level: Level,
-    pub(crate) topic: &'static str,
+    pub(crate) topic: DoctorTopic,
     pub(crate) what: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remedy: Option<String>,
@@ -192,7 +244,7 @@ impl Visit<'_> {
         if self.findings.is_empty() {
             return self.say(
                 Level::Fail,
-                "configuration",
+                DoctorTopic::Configuration,
                 "no configuration files here",
                 "name the directory that holds authority.toml",
             );
@@ -201,7 +253,7 @@ impl Visit<'_> {
         if self.is_being_restored() {
             self.say(
                 Level::Next,
-                "restore",
+                DoctorTopic::Restore,
                 "it is not finished",
                 "run the same `dta restore` again",
             );
@@ -260,9 +312,9 @@ impl Visit<'_> {
     fn read<T>(&mut self, role: &str, read: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
         let path =
             Some(self.directory.join(format!("{role}.toml"))).filter(|path| path.exists())?;
-        let config = self.attempt("configuration", read(&path));
+        let config = self.attempt(DoctorTopic::Configuration, read(&path));
         if config.is_some() {
-            self.ok("configuration", path.display());
+            self.ok(DoctorTopic::Configuration, path.display());
             self.readable(role, &path);
         }
 
@@ -303,7 +355,7 @@ impl Visit<'_> {
             if differs {
                 self.say(
                     Level::Fail,
-                    "configuration",
+                    DoctorTopic::Configuration,
                     format!("{theirs} is not `{ours}` in authority.toml"),
                     "make them the same",
                 );
@@ -327,7 +379,7 @@ impl Visit<'_> {
             {
                 self.say(
                     Level::Fail,
-                    "permissions",
+                    DoctorTopic::Permissions,
                     format!("{key} lacks {}", user.name),
                     "add that user",
                 );
@@ -347,14 +399,14 @@ impl Visit<'_> {
             ])
             .output();
         let what = match said.as_ref().map(|said| said.stdout.trim_ascii()) {
-            Ok(b"yes") => return self.ok("clock", "synchronised by NTP"),
+            Ok(b"yes") => return self.ok(DoctorTopic::Clock, "synchronised by NTP"),
             Ok(b"no") => "not synchronised by NTP",
             _ => "cannot tell whether NTP synchronises it",
         };
 
         self.say(
             Level::Warn,
-            "clock",
+            DoctorTopic::Clock,
             what,
             "run systemd-timesyncd or chrony: a 5-second lag fails every request",
         );
@@ -393,7 +445,7 @@ impl Visit<'_> {
         if state.is_some() && state == anchor {
             self.say(
                 Level::Warn,
-                "disk",
+                DoctorTopic::Disk,
                 "`anchor_dir` and `state_dir` share a disk",
                 "mount another disk there, so that one snapshot cannot roll back both",
             );
@@ -419,7 +471,7 @@ impl Visit<'_> {
                 self.monitoring(config.monitor_listen.map(|address| address.get()));
             }
             Err(error) if config.operator_socket.exists() => {
-                drop(self.attempt::<StatusReport>("service", Err(error)))
+                drop(self.attempt::<StatusReport>(DoctorTopic::Service, Err(error)))
             }
             Err(_) if self.is_being_restored() => {}
             Err(_) => self.not_running(config),
@@ -445,7 +497,7 @@ impl Visit<'_> {
             };
             return self.say(
                 Level::Next,
-                "ceremony",
+                DoctorTopic::Ceremony,
                 "the D-TA is not founded yet",
                 remedy,
             );
@@ -457,7 +509,7 @@ impl Visit<'_> {
         };
         self.say(
             self.level_when_down(outages::was_unlocked(config)),
-            "service",
+            DoctorTopic::Service,
             "the authority is not running; backups are checked later",
             start,
         );
@@ -465,14 +517,14 @@ impl Visit<'_> {
 
     fn running(&mut self, config: &authority::Config, status: &StatusReport) {
         match status.hindrance() {
-            None => self.ok("service", "it is issuing"),
+            None => self.ok(DoctorTopic::Service, "it is issuing"),
             Some(one) => self.say(
                 if one == Hindrance::Sealed {
                     self.level_when_down(outages::was_unlocked(config))
                 } else {
                     Level::Fail
                 },
-                "service",
+                DoctorTopic::Service,
                 one.what(),
                 format!("{}{}", one.remedy(), status.unless_practice()),
             ),
@@ -482,7 +534,7 @@ impl Visit<'_> {
         if let Some(ahead) = status.clock_difference {
             self.say(
                 Level::Fail,
-                "clock",
+                DoctorTopic::Clock,
                 clock_warning(ahead),
                 "correct it, then run `dta clock confirm`",
             );
@@ -491,7 +543,7 @@ impl Visit<'_> {
         for drill in status.drills.iter().filter(|drill| drill.overdue) {
             self.say(
                 Level::Warn,
-                "backup",
+                DoctorTopic::Backup,
                 format!("the {} set's drill is overdue", drill.kind),
                 kept::drill_remedy(drill),
             );
@@ -509,14 +561,14 @@ impl Visit<'_> {
         };
         if is_running(&own.with_file_name("dta-authority")) || is_running(&own) {
             return self.ok(
-                "program",
+                DoctorTopic::Program,
                 "the authority runs the installed program, so no upgrade waits for a restart",
             );
         }
 
         self.say(
             Level::Warn,
-            "program",
+            DoctorTopic::Program,
             "the authority runs another program than the installed one",
             "restart it when M holders can unlock it (docs/guide/site/upgrade.md)",
         );
@@ -528,10 +580,13 @@ impl Visit<'_> {
             .last_backup
             .map(|time| unix_seconds().saturating_sub(time) / 3_600)
         {
-            Some(hours @ ..48) => self.ok("backup", format!("the last one is {hours} h old")),
+            Some(hours @ ..48) => self.ok(
+                DoctorTopic::Backup,
+                format!("the last one is {hours} h old"),
+            ),
             _ => self.say(
                 Level::Warn,
-                "backup",
+                DoctorTopic::Backup,
                 "none was made in the last two days",
                 "run `dta backup --out FILE`, and see `systemctl list-timers 'dta-*'`",
             ),
@@ -558,7 +613,7 @@ impl Visit<'_> {
         let Some((_, free)) = in_time(look) else {
             self.say(
                 Level::Fail,
-                "disk",
+                DoctorTopic::Disk,
                 format!("{shown} is not responding"),
                 "check the disk or the network mount that holds it",
             );
@@ -570,7 +625,10 @@ impl Visit<'_> {
                 "mount its disk; for a new D-TA, create it for the service's user, mode 0700",
             )
         };
-        let found = self.attempt("permissions", fs::metadata(path).map_err(missing))?;
+        let found = self.attempt(
+            DoctorTopic::Permissions,
+            fs::metadata(path).map_err(missing),
+        )?;
         let uid = user.as_ref().map_or(found.uid(), |user| user.uid);
         let owner = user.map_or_else(|| uid.to_string(), |user| user.name);
 
@@ -579,21 +637,24 @@ impl Visit<'_> {
                 let what = format!("{other:?} does not belong to user {owner}");
                 self.say(
                     Level::Fail,
-                    "permissions",
+                    DoctorTopic::Permissions,
                     what,
                     format!("chown -R {owner} {shown}"),
                 );
             }
             _ if found.mode() & forbidden_mode != 0 => self.say(
                 Level::Fail,
-                "permissions",
+                DoctorTopic::Permissions,
                 format!("{shown} is open to other users"),
                 format!("chmod 700 {shown}"),
             ),
-            Ok(None) => self.ok("permissions", format!("{shown} belongs to user {owner}")),
+            Ok(None) => self.ok(
+                DoctorTopic::Permissions,
+                format!("{shown} belongs to user {owner}"),
+            ),
             _ => self.say(
                 Level::Warn,
-                "permissions",
+                DoctorTopic::Permissions,
                 format!("cannot inspect {shown}"),
                 "run it as root",
             ),
@@ -604,11 +665,11 @@ impl Visit<'_> {
         match free < wanted_mib {
             true => self.say(
                 if free == 0 { Level::Fail } else { Level::Warn },
-                "disk",
+                DoctorTopic::Disk,
                 what,
                 "free space there; `dta audit archive --remove` moves old shards away",
             ),
-            false => self.ok("disk", what),
+            false => self.ok(DoctorTopic::Disk, what),
         }
 
         Some(found.dev())
@@ -628,7 +689,7 @@ impl Visit<'_> {
             );
             self.say(
                 Level::Fail,
-                "permissions",
+                DoctorTopic::Permissions,
                 format!("{name} cannot read {}", path.display()),
                 remedy,
             );
@@ -641,7 +702,7 @@ impl Visit<'_> {
         {
             self.say(
                 level,
-                "permissions",
+                DoctorTopic::Permissions,
                 error.to_string(),
                 error.remedy().unwrap_or_default(),
             );
@@ -658,11 +719,14 @@ impl Visit<'_> {
         match set.or(getrlimit(resource).maximum) {
             Some(limit) if limit < needed => self.say(
                 Level::Warn,
-                "limits",
+                DoctorTopic::Limits,
                 format!("{key} of the {role} is {limit}"),
                 format!("raise it to {needed} or more, in its unit or with ulimit"),
             ),
-            _ => self.ok("limits", format!("{key} of the {role} is enough")),
+            _ => self.ok(
+                DoctorTopic::Limits,
+                format!("{key} of the {role} is enough"),
+            ),
         }
     }
 
@@ -675,7 +739,10 @@ impl Visit<'_> {
         };
 
         if streams.iter().any(fits) {
-            self.ok("socket unit", format!("{unit} listens on {address}"));
+            self.ok(
+                DoctorTopic::SocketUnit,
+                format!("{unit} listens on {address}"),
+            );
         } else if !streams.is_empty() {
             let what = format!(
                 "{unit} listens on {}, but `{key}` is {address}",
@@ -683,14 +750,14 @@ impl Visit<'_> {
             );
             self.say(
                 Level::Fail,
-                "socket unit",
+                DoctorTopic::SocketUnit,
                 what,
                 format!("change `{key}`, or ListenStream with `systemctl edit {unit}`"),
             );
         } else if role == "proxy" {
             self.say(
                 Level::Warn,
-                "socket unit",
+                DoctorTopic::SocketUnit,
                 "none, so connections are refused while the proxy restarts",
                 "install the package, and use its units",
             );
@@ -719,7 +786,7 @@ impl Visit<'_> {
             .ok()
     }
 
-    fn attempt<T>(&mut self, topic: &'static str, outcome: Result<T>) -> Option<T> {
+    fn attempt<T>(&mut self, topic: DoctorTopic, outcome: Result<T>) -> Option<T> {
         outcome
             .inspect_err(|error| {
                 self.say(
@@ -732,14 +799,14 @@ impl Visit<'_> {
             .ok()
     }
 
-    fn ok(&mut self, topic: &'static str, what: impl ToString) {
+    fn ok(&mut self, topic: DoctorTopic, what: impl ToString) {
         self.say(Level::Ok, topic, what, "");
     }
 
     fn say(
         &mut self,
         level: Level,
-        topic: &'static str,
+        topic: DoctorTopic,
         what: impl ToString,
         remedy: impl ToString,
     ) {

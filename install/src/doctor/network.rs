@@ -5,11 +5,11 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use client::outbound::{PASSWORD, SETTINGS};
 use login_server::verifier;
 
-use super::{Level, Visit, in_time};
+use super::{DoctorTopic, Level, Visit, in_time};
 use crate::certificate::Listener;
 use crate::setup::outbound;
 
-const TOPIC: &str = "network";
+const TOPIC: DoctorTopic = DoctorTopic::Network;
 const GUIDE: &str = "docs/reference/site/network.md";
 
 impl Visit<'_> {

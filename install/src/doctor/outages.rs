@@ -17,11 +17,11 @@ use operator_protocol::operator::Hindrance;
 use server_support::link::Health;
 
 use super::upkeep::ask_for_health;
-use super::{Level, Visit, in_time};
+use super::{DoctorTopic, Level, Visit, in_time};
 use crate::ping;
 use crate::steps::START_WITH;
 
-const TOPIC: &str = "units";
+const TOPIC: DoctorTopic = DoctorTopic::Units;
 
 impl Visit<'_> {
     /// The level for a service that is down. That is only a next step in a new instance, in a restore, and for a guided
@@ -78,7 +78,7 @@ impl Visit<'_> {
         if let Some(reason) = health.and_then(|health| health.reason) {
             let what = format!("the proxy answers, but nothing is issued: {reason}");
             let remedy = "read the proxy's log, and run the doctor on the authority's host";
-            self.say(self.outage, "service", what, remedy);
+            self.say(self.outage, DoctorTopic::Service, what, remedy);
         }
     }
 
@@ -96,7 +96,7 @@ impl Visit<'_> {
             format!("read its log, and start it with `{start}`")
         };
 
-        self.say(level, "service", why, remedy);
+        self.say(level, DoctorTopic::Service, why, remedy);
     }
 
     pub(super) fn failed_units(&mut self) {
@@ -149,7 +149,7 @@ impl Visit<'_> {
         };
         self.say(
             self.outage,
-            "service",
+            DoctorTopic::Service,
             format!("the authority cannot start: {why}"),
             format!("{remedy}; see also {log}"),
         );

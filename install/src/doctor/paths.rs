@@ -4,7 +4,7 @@ use std::path::{Path, absolute};
 
 use toml::{Table, Value};
 
-use super::{Level, Visit};
+use super::{DoctorTopic, Level, Visit};
 
 /// The directory against which a relative path is resolved.
 #[derive(Clone, Copy)]
@@ -33,7 +33,7 @@ impl Visit<'_> {
                     Some(Start::File) => from_file.push(format!("`{key}`")),
                     Some(Start::WorkingDirectory) => self.say(
                         Level::Warn,
-                        "paths",
+                        DoctorTopic::Paths,
                         format!(
                             "`{key}` in {role}.toml counts from the working directory, not from the file: here it is \
                              {}, under systemd {}",
@@ -52,7 +52,7 @@ impl Visit<'_> {
             let directory = shown(&self.directory);
             let keys = from_file.join(", ");
             self.ok(
-                "paths",
+                DoctorTopic::Paths,
                 format!("relative paths in {role}.toml count from {directory}: {keys}"),
             );
         }

@@ -13,7 +13,7 @@ use server_support::backups::{OVERDUE, Stamp};
 use server_support::monitor::SCRAPED;
 use server_support::process::wait;
 
-use super::{Level, Visit, in_time};
+use super::{DoctorTopic, Level, Visit, in_time};
 use crate::backup::freshness::{Freshness, Present};
 use crate::backup::{Set, VKEY, copy, recovery_key, unit_state};
 
@@ -40,7 +40,7 @@ impl Visit<'_> {
         let Some(folder) = in_time(move || Folder::read(&path, present)) else {
             return self.say(
                 Level::Fail,
-                "disk",
+                DoctorTopic::Disk,
                 format!("{shown} is not responding"),
                 "check the disk that holds it",
             );
@@ -48,22 +48,22 @@ impl Visit<'_> {
         if folder.is_closed {
             return self.say(
                 Level::Warn,
-                "backup",
+                DoctorTopic::Backup,
                 format!("cannot inspect {shown}"),
                 "run it as root",
             );
         }
 
         let (level, what, remedy) = folder.judge_backup(site, kind);
-        self.say(level, "backup", what, remedy);
+        self.say(level, DoctorTopic::Backup, what, remedy);
         let (level, what, remedy) = folder.judge_copy(site, kind);
-        self.say(level, "copy", what, remedy);
+        self.say(level, DoctorTopic::Copy, what, remedy);
 
         if let Some(flaw) = copy::flaw(site) {
             let what = format!("{} {flaw}", site.etc(COPY_COMMAND).display());
             self.say(
                 Level::Warn,
-                "copy",
+                DoctorTopic::Copy,
                 what,
                 "replace it with the program in docs/guide/site/backup.md",
             );
@@ -76,7 +76,7 @@ impl Visit<'_> {
             );
             self.say(
                 Level::Next,
-                "recovery key",
+                DoctorTopic::RecoveryKey,
                 what,
                 "keep it elsewhere, and delete it here",
             );
@@ -95,13 +95,13 @@ impl Visit<'_> {
             Some(key) if key.covers(&in_force) => {}
             _ if !file.exists() => self.say(
                 Level::Next,
-                "audit",
+                DoctorTopic::Audit,
                 "the nightly check trusts the key that the authority reports",
                 remedy,
             ),
             _ => self.say(
                 Level::Warn,
-                "audit",
+                DoctorTopic::Audit,
                 format!("{shown} lacks a node key of this D-TA"),
                 remedy,
             ),
@@ -113,19 +113,20 @@ impl Visit<'_> {
         let Some(address) = address else {
             return self.say(
                 Level::Next,
-                "monitoring",
+                DoctorTopic::Monitoring,
                 "`monitor_listen` is not set",
                 "set it (docs/guide/site/monitoring.md)",
             );
         };
 
         match seconds_since_scrape(address) {
-            Some(seconds @ ..SCRAPED_WITHIN) => {
-                self.ok("monitoring", format!("/metrics was read {seconds} s ago"))
-            }
+            Some(seconds @ ..SCRAPED_WITHIN) => self.ok(
+                DoctorTopic::Monitoring,
+                format!("/metrics was read {seconds} s ago"),
+            ),
             _ => self.say(
                 Level::Next,
-                "monitoring",
+                DoctorTopic::Monitoring,
                 format!("nothing reads http://{address}/metrics"),
                 GUIDE,
             ),
