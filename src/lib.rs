@@ -128,7 +128,7 @@ enum Command {
     )]
     Session(ceremony::unlock::SessionCommand),
     Lock(commands::status::LockArgs),
-    Status(commands::instance_args::StatusArgs),
+    Status(commands::status::StatusArgs),
     /// Confirm that the clock is correct after it jumped.
     #[command(subcommand)]
     Clock(commands::clock::ClockCommand),
@@ -136,7 +136,7 @@ enum Command {
     /// Add, list and suspend customers and their keys.
     #[command(subcommand)]
     Customer(commands::customer::CustomerCommand),
-    Backup(commands::instance_args::BackupArgs),
+    Backup(commands::backup::BackupArgs),
     /// Request shares and permits from D-TAs, as a customer.
     Request(commands::request::RequestArgs),
     /// Log in by hand with a test device and a test M-Pin server.
@@ -309,9 +309,9 @@ fn run(command: Command) -> Result {
         Command::Answer(args) => ceremony::command::run_answer(args),
         Command::Session(command) => ceremony::unlock::run_session(command),
         Command::Lock(args) => commands::status::run_lock(args),
-        Command::Status(args) => commands::instance_args::status(&args),
+        Command::Status(args) => commands::status::status(&args),
         Command::Customer(command) => commands::customer::run_customer(command),
-        Command::Backup(args) => commands::instance_args::backup(&args),
+        Command::Backup(args) => commands::backup::backup(&args),
         Command::Request(args) => commands::request::run(args),
         Command::Device(command) => commands::device::run(command),
         Command::Machine(command) => commands::request::machine::run(&command),

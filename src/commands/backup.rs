@@ -1,22 +1,94 @@
-//! Saves an authority's whole state in one file, or describes such a file.
+//! `dta backup`: backs up a D-TA or a login service, or describes a D-TA's backup file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base::Result;
 use ceremony::cli::backup::{make, read_backup, refused};
 use cli_support::console::print_wrapped;
 use cli_support::output::{is_json, print_json};
 use cli_support::socket::SocketArgs;
-use cli_support::words;
+use cli_support::{EITHER, SiteArgs, name_argument, words};
 use serde_json::{Value, json};
 use state::backup::Backup;
 use state::{CustomerStatus, KeyState, Registry};
 
-pub(crate) fn back_up(socket: &SocketArgs, out: &Path) -> Result {
+use super::instance_args::{Either, EitherArgs};
+use super::login;
+
+/// Back up a D-TA or a login now, as its timer does each night, and start the copy off this machine.
+///
+/// The backup goes into the site's backup folder. With a copy of that folder, `dta restore` brings the site back on an
+/// empty machine. A D-TA must be unlocked.
+#[derive(Debug, clap::Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Examples:\n  dta backup east\n  dta backup login --recovery-key login.recovery-key"
+)]
+pub(crate) struct BackupArgs {
+    /// Write only the state, to this new file, as for a drill or for another database.
+    #[arg(long, value_name = "FILE", conflicts_with = "recovery_key")]
+    out: Option<PathBuf>,
+    /// Encrypt a login's secrets to this key from now on. If the file does not exist, a new key is written there.
+    #[arg(long, value_name = "FILE")]
+    recovery_key: Option<PathBuf>,
+    #[command(flatten)]
+    which: EitherArgs,
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum BackupCommand {
+    /// Show the customers and keys in a D-TA's backup file. Needs no secret and no authority.
+    #[command(after_help = "Example: dta backup inspect east-2026-11-20.backup")]
+    Inspect {
+        /// The backup file.
+        file: PathBuf,
+    },
+    Copied(install::backup::CopiedArgs),
+    /// For the package's timer: start the backup or the copy if it lacks the last change.
+    #[command(hide = true, after_help = "Example: dta backup catch-up --site east")]
+    CatchUp {
+        #[command(flatten)]
+        site: SiteArgs,
+    },
+    /// The earlier spelling of `dta backup`.
+    #[command(hide = true, after_help = "Example: dta backup folder east", arg = name_argument(EITHER))]
+    Folder {
+        #[arg(long, value_name = "FILE")]
+        recovery_key: Option<PathBuf>,
+        #[command(flatten)]
+        site: SiteArgs,
+    },
+}
+
+pub(crate) fn backup(args: &BackupArgs) -> Result {
+    let BackupArgs {
+        recovery_key,
+        which,
+        ..
+    } = args;
+
+    match (&args.command, &args.out) {
+        (None, None) => install::backup::folder(&which.laid_out()?, recovery_key.as_deref()),
+        (None, Some(out)) => match which.find()? {
+            Either::Dta(socket) => back_up(socket, out),
+            Either::Login(login) => login::back_up(&login, out),
+        },
+        (Some(BackupCommand::Inspect { file }), _) => inspect(file),
+        (Some(BackupCommand::Copied(args)), _) => install::backup::copied(args),
+        (Some(BackupCommand::CatchUp { site }), _) => install::backup::catch_up(site),
+        (Some(BackupCommand::Folder { site, recovery_key }), _) => {
+            install::backup::folder(site, recovery_key.as_deref())
+        }
+    }
+}
+
+fn back_up(socket: &SocketArgs, out: &Path) -> Result {
     describe(&make(socket, out)?, out)
 }
 
-pub(crate) fn inspect(file: &Path) -> Result {
+fn inspect(file: &Path) -> Result {
     describe(&read_backup(file)?, file)
 }
 

@@ -7,7 +7,7 @@ pub(crate) mod clock;
 pub(crate) mod customer;
 pub(crate) mod demo;
 pub mod device;
-pub(crate) mod instance_args;
+mod instance_args;
 pub(crate) mod login;
 pub(crate) mod manual;
 pub mod request;

@@ -1,4 +1,4 @@
-//! `dta status` for a D-TA, and `dta lock`.
+//! `dta status` and `dta lock`.
 
 use base::words::counted;
 use base::{Error, Exit, Result};
@@ -12,6 +12,20 @@ use operator_protocol::operator::{
 };
 use quorum::Timestamp;
 use server_support::link::{Health, clock_warning};
+
+use super::instance_args::{Either, EitherArgs};
+use super::login;
+
+/// Show whether a D-TA or a login serves, and the health of its parts.
+///
+/// For a D-TA, it exits with 0 if the authority is issuing, 3 if it is sealed, 5 if the HSM is unavailable, and 7 if
+/// the audit log is blocked. For a login, it exits with 0 if people who have a time permit can log in.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  dta status\n  dta status login --json")]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    which: EitherArgs,
+}
 
 /// Wipe the secrets from memory and seal the authority.
 #[derive(Debug, clap::Args)]
@@ -30,7 +44,14 @@ struct Shown<'a> {
     health: Health,
 }
 
-pub(crate) fn run_status(socket: &SocketArgs) -> Result {
+pub(crate) fn status(args: &StatusArgs) -> Result {
+    match args.which.find()? {
+        Either::Dta(socket) => run_status(socket),
+        Either::Login(login) => login::status(&login),
+    }
+}
+
+fn run_status(socket: &SocketArgs) -> Result {
     let report = socket.status()?;
     if is_json() {
         print_json(&Shown {

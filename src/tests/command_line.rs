@@ -273,7 +273,7 @@ fn no_help_hint_or_page_names_a_hidden_command() {
     );
     // These define the hidden commands, or lead through them for a site that is laid out by hand.
     let may_name = [
-        "src/commands/instance_args.rs",
+        "src/commands/backup.rs",
         "src/tests/command_line.rs",
         "src/commands/user.rs",
         "src/commands/manual.rs",
