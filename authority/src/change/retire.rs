@@ -12,13 +12,13 @@ use audit::Event;
 use operator_protocol::operator::DestroyedKey;
 use quorum::{HsmKey, ManifestChain, Name};
 use state::{SEAL_KEY_PREFIX, StateDir};
-use wire::Problem;
+use wire::{Problem, ProblemType};
 
 use super::owed::SUPERSEDED;
 use crate::controller::{Controller, ControllerState, RETIRE_PAUSE};
 use crate::hsm::other_hsms::{Member, OtherHsms};
 use crate::hsm::proven::Proven;
-use crate::hsm::token::TokenError;
+use crate::hsm::token::{TokenError, with_remedy};
 
 /// The result of destroying obsolete keys.
 #[derive(Default)]
@@ -216,7 +216,10 @@ impl Controller {
         member: &Member,
         chain: &ManifestChain,
     ) -> Result<Proven<'_>, Problem> {
-        let found = hsms.find(member).map_err(|error| error.problem())?;
+        let found = hsms.find(member).map_err(|error| {
+            let problem = Problem::new(ProblemType::HsmUnavailable, error.to_string());
+            with_remedy(problem, error.remedy())
+        })?;
         Ok(found.owned_by(&self.shared.owner, chain)?)
     }
 }

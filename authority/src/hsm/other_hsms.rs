@@ -6,10 +6,10 @@
 
 use std::path::{Path, PathBuf};
 
+use base::{Error, Exit, Result};
 use hsm_client::{HsmClient, HsmError, Pinned, Timeouts};
 use quorum::{HsmKey, ManifestChain, NodeKey};
 use state::AnchorError;
-use thiserror::Error;
 use wire::{Problem, ProblemType};
 
 use super::node::ThisNode;
@@ -64,8 +64,8 @@ impl OtherHsms {
     /// Returns a connection on which `member` has proved its identity.
     ///
     /// # Errors
-    /// [`OtherHsmError`] names the HSM by token label and serial number, and reports what answered instead.
-    pub(crate) fn find(&self, member: &Member) -> Result<Identified, OtherHsmError> {
+    /// The error names the HSM by token label and serial number, and reports what answered instead.
+    pub(crate) fn find(&self, member: &Member) -> Result<Identified> {
         let mut answers = Vec::new();
         let mut stranger = None;
         for socket in &self.sockets {
@@ -91,7 +91,7 @@ impl OtherHsms {
 
         Err(match stranger {
             Some(socket) => member.stranger(socket),
-            None => member.away(answers),
+            None => member.away(&answers),
         })
     }
 }
@@ -168,7 +168,7 @@ fn what_is_there(client: &HsmClient, member: &Member) -> Result<String, String> 
 }
 
 /// An HSM being declared gone still answers, or might.
-#[derive(Debug, Error)]
+#[derive(Debug, thiserror::Error)]
 #[error("HSM {hsm} may still be behind {}: {found}", socket.display())]
 pub(crate) struct MayBeThere {
     hsm: String,
@@ -187,69 +187,36 @@ impl MayBeThere {
 }
 
 impl Member {
-    fn away(&self, answers: Vec<String>) -> OtherHsmError {
-        let label = self.key.token_label.to_string();
-        let hsm = self.key.hsm.to_string();
-        match answers.is_empty() {
-            true => OtherHsmError::NoSocket { label, hsm },
-            false => OtherHsmError::Away {
-                label,
-                hsm,
-                answers: answers.join("; "),
-            },
-        }
-    }
+    fn away(&self, answers: &[String]) -> Error {
+        let label = &self.key.token_label;
+        let hsm = &self.key.hsm;
+        let unreachable = format!("cannot reach HSM {label}, serial {hsm}");
 
-    fn stranger(&self, socket: &Path) -> OtherHsmError {
-        OtherHsmError::Stranger {
-            label: self.key.token_label.to_string(),
-            hsm: self.key.hsm.to_string(),
-            socket: socket.to_owned(),
-        }
-    }
-}
-
-/// One of the other HSMs cannot be used.
-#[derive(Debug, Error)]
-pub(crate) enum OtherHsmError {
-    #[error("cannot reach HSM {label}, serial {hsm}: authority.toml has no `other_hsm_sockets`")]
-    NoSocket { label: String, hsm: String },
-    #[error("cannot reach HSM {label}, serial {hsm} ({answers})")]
-    Away {
-        label: String,
-        hsm: String,
-        answers: String,
-    },
-    /// The token has the right serial number, but not the node key.
-    #[error(
-        "the token on {} claims to be HSM {label}, serial {hsm}, but lacks its node key: it is a different HSM", socket.display()
-    )]
-    Stranger {
-        label: String,
-        hsm: String,
-        socket: PathBuf,
-    },
-}
-
-impl OtherHsmError {
-    pub(crate) fn remedy(&self) -> &'static str {
-        match self {
-            Self::NoSocket { .. } => {
+        if answers.is_empty() {
+            let message = format!("{unreachable}: authority.toml has no `other_hsm_sockets`");
+            return Error::new(Exit::Hsm, message).remedy_is(
                 "add the socket of its `dta hsm` to `other_hsm_sockets` and restart the authority, or remove the HSM \
-                 with `dta hsm remove`"
-            }
-            Self::Away { .. } => {
-                "start its `dta hsm` and check its token, or remove the HSM with `dta hsm remove`"
-            }
-            Self::Stranger { .. } => {
-                "find out whose token that is; replace it with the right one, or remove the HSM with `dta hsm remove`"
-            }
+                 with `dta hsm remove`",
+            );
         }
+
+        let message = format!("{unreachable} ({})", answers.join("; "));
+        Error::new(Exit::Hsm, message).remedy_is(
+            "start its `dta hsm` and check its token, or remove the HSM with `dta hsm remove`",
+        )
     }
 
-    /// The error as a problem for the operator socket.
-    pub(crate) fn problem(&self) -> Problem {
-        let problem = Problem::new(ProblemType::HsmUnavailable, self.to_string());
-        with_remedy(problem, Some(self.remedy()))
+    /// The token on `socket` has the right serial number, but not the node key.
+    fn stranger(&self, socket: &Path) -> Error {
+        let label = &self.key.token_label;
+        let hsm = &self.key.hsm;
+        let message = format!(
+            "the token on {} claims to be HSM {label}, serial {hsm}, but lacks its node key: it is a different HSM",
+            socket.display()
+        );
+
+        Error::new(Exit::Hsm, message).remedy_is(
+            "find out whose token that is; replace it with the right one, or remove the HSM with `dta hsm remove`",
+        )
     }
 }

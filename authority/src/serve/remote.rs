@@ -9,16 +9,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::error::{failed, usage};
 use base::time::unix_seconds;
-use base::{Error, Exit};
+use base::{Error, Result};
 use hyper_util::server::graceful::GracefulShutdown;
 use server_support::certificates::Renewed;
 use server_support::fair::{Fair, Limits};
 use server_support::listen::not_accepted;
 use server_support::seldom::Seldom;
-use server_support::tls::{self, PeerError, Pem, TlsError};
+use server_support::tls::{self, PeerError, Pem};
 use sha2::{Digest, Sha256};
-use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -49,7 +49,7 @@ impl Setup {
     ///
     /// # Errors
     /// If only some of the files are configured, or one cannot be used.
-    pub(crate) fn configured(config: &Config) -> Result<Option<Self>, SetupError> {
+    pub(crate) fn configured(config: &Config) -> Result<Option<Self>> {
         let files: [(&'static str, &Option<PathBuf>); 3] = [
             ("proxy_tls_cert", &config.proxy_tls_cert),
             ("proxy_tls_key", &config.proxy_tls_key),
@@ -58,12 +58,12 @@ impl Setup {
 
         let Some(listen) = config.proxy_listen else {
             return match files.iter().find(|(_, path)| path.is_some()) {
-                Some((key, _)) => Err(SetupError::NotListening(key)),
+                Some((key, _)) => Err(incomplete_config(key, "proxy_listen")),
                 None => Ok(None),
             };
         };
         if let Some((key, _)) = files.iter().find(|(_, path)| path.is_none()) {
-            return Err(SetupError::Missing(key));
+            return Err(incomplete_config("proxy_listen", key));
         }
 
         let files = files.map(|(key, path)| Pem {
@@ -77,11 +77,13 @@ impl Setup {
     }
 
     /// Binds the address.
-    pub(crate) async fn bind(self) -> Result<RemoteProxies, SetupError> {
-        let listen = |source| SetupError::Listen {
-            address: self.listen,
-            source,
+    pub(crate) async fn bind(self) -> Result<RemoteProxies> {
+        let listen = |source: std::io::Error| {
+            failed(format!("cannot listen for proxies on {}", self.listen))
+                .because(source)
+                .remedy_is("check that `proxy_listen` is an address of this host and is not in use")
         };
+
         let listener = server_support::listen::bind(self.listen)
             .await
             .map_err(listen)?;
@@ -94,6 +96,12 @@ impl Setup {
             refused: Arc::default(),
         })
     }
+}
+
+fn incomplete_config(present_key: &str, missing_key: &str) -> Error {
+    usage(format!("`{present_key}` is set, but `{missing_key}` is not")).remedy_is(
+        "proxies on other hosts need `proxy_listen`, `proxy_tls_cert`, `proxy_tls_key` and `proxy_ca`",
+    )
 }
 
 /// Where proxies on other hosts connect.
@@ -207,39 +215,6 @@ fn remaining(certificate: &[u8], now: u64) -> Result<Duration, PeerError> {
     match end.checked_sub(now) {
         Some(0) | None => Err(PeerError::Expired),
         Some(left) => Ok(Duration::from_secs(left)),
-    }
-}
-
-/// Why proxies on other hosts cannot be served.
-#[derive(Debug, Error)]
-pub(crate) enum SetupError {
-    #[error("`proxy_listen` is set, but `{0}` is not")]
-    Missing(&'static str),
-    #[error("`{0}` is set, but `proxy_listen` is not")]
-    NotListening(&'static str),
-    #[error("cannot listen for proxies on {address}")]
-    Listen {
-        address: SocketAddr,
-        source: std::io::Error,
-    },
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-}
-
-impl From<SetupError> for Error {
-    fn from(error: SetupError) -> Self {
-        let (exit, remedy) = match error {
-            SetupError::Tls(error) => return error.into(),
-            SetupError::Missing(_) | SetupError::NotListening(_) => (
-                Exit::Usage,
-                "proxies on other hosts need `proxy_listen`, `proxy_tls_cert`, `proxy_tls_key` and `proxy_ca`",
-            ),
-            SetupError::Listen { .. } => (
-                Exit::Failed,
-                "check that `proxy_listen` is an address of this host and is not in use",
-            ),
-        };
-        Self::new(exit, error).remedy_is(remedy)
     }
 }
 
