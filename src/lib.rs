@@ -17,7 +17,6 @@ mod customer_keys;
 mod help;
 mod ignored_arguments;
 mod term;
-mod version;
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -28,12 +27,15 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub use self::commands::audit::ForkFile;
 
+/// Version and commit, as `--version` shows them.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("DTA_COMMIT"), ")");
+
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 sealed, 4 refused or \
     verification failed, 5 HSM, 6 state conflict or already exists, 7 audit blocked.";
 
 /// An HSM-backed Distributed Trusted Authority for M-Pin.
 #[derive(Debug, Parser)]
-#[command(name = "dta", version = version::VERSION, after_help = EXIT_CODES, max_term_width = 80)]
+#[command(name = "dta", version = VERSION, after_help = EXIT_CODES, max_term_width = 80)]
 struct Cli {
     /// Never prompt. A missing answer is a usage error that names the flag to pass.
     #[arg(long, global = true, display_order = 901)]

@@ -9,7 +9,6 @@
 //! It never takes over the socket of a live process, and never logs a PIN, a plaintext or a signature.
 
 mod connection;
-mod listener;
 mod peer;
 mod supervisor;
 
@@ -20,6 +19,7 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use base::socket::{BindError, Listener};
 use rustix::event::{PollFd, PollFlags, Timespec};
 
 use self::connection::Connections;
@@ -76,7 +76,7 @@ pub fn run_process(config_path: &Path, last_try: LastTry) -> Result<(), HsmError
 
 /// Serves `config.socket` until `shutdown` fires, then removes the socket.
 pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
-    let mut listener = listener::bind(config)?;
+    let mut listener = bind(config)?;
     let token = Token::new(config.clone());
     let first_login = log_in_beside(token.clone())?;
     // Returns when the thread ends, or after the timeout: a hung login must not stop the process from becoming ready.
@@ -97,7 +97,7 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
         }
 
         accept(&listener, &connections);
-        if let Err(error) = listener::renew(&mut listener) {
+        if let Err(error) = renew(&mut listener) {
             tracing::error!(%error, "the socket was removed and cannot be recreated");
         }
     }
@@ -116,6 +116,41 @@ pub fn run(config: &Config, shutdown: &Shutdown) -> Result<(), HsmError> {
         let _ = fs::remove_file(config.login_note());
     }
     outcome
+}
+
+/// Binds `config.socket` with mode 0600, or 0660 if other users are allowed. In that case the socket's group, which is
+/// the process's own, decides who can connect, and `allow_users` decides who is served.
+///
+/// # Errors
+/// [`HsmError::AlreadyRunning`] when a live process listens there, [`HsmError::Io`].
+fn bind(config: &Config) -> Result<Listener, HsmError> {
+    let mode = if config.allow_users.is_empty() {
+        0o600
+    } else {
+        0o660
+    };
+    Listener::bind(&config.socket, mode, Ok).map_err(not_bound)
+}
+
+/// Recreates the socket if somebody removed it.
+fn renew(listener: &mut Listener) -> Result<(), HsmError> {
+    if listener.renew().map_err(not_bound)? {
+        tracing::info!(socket = %listener.path().display(), "the socket was removed; recreating it");
+    }
+    Ok(())
+}
+
+fn not_bound(error: BindError) -> HsmError {
+    let (path, problem) = match error {
+        BindError::Taken(socket) => return HsmError::AlreadyRunning { socket },
+        BindError::NotASocket(path) | BindError::OtherUser(path) => (
+            path,
+            "exists and is not a socket owned by this user, so it was not removed".to_owned(),
+        ),
+        BindError::Lock { path, source } => (path, format!("cannot be locked: {source}")),
+        BindError::Io { path, source } => (path, format!("cannot listen on the socket: {source}")),
+    };
+    HsmError::Io { path, problem }
 }
 
 /// Logs in on a separate thread. The channel closes when the attempt ends.

@@ -1,9 +1,10 @@
 //! Reads a log's entries offline, across all shards, and can follow the log as it grows.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::slice;
 
-use crate::{Outdated, VerifyError, blame, closing, shards_in};
+use crate::{Filter, Outdated, VerifyError, blame, closing, shards_in};
 use audit::files::CHECKPOINT;
 use audit::reader::{ReadError, Step};
 use audit::shards::{self, LogReader, Shard};
@@ -17,6 +18,25 @@ use audit::{Checkpoint, Entry, Progress, TreeHead, VerifierKey};
 pub fn origin_of(directory: &Path) -> Result<String, VerifyError> {
     let shard = Shard::open(directory).map_err(VerifyError::at)?;
     Ok(shard.origin)
+}
+
+/// Passes the entries that match the filter to `visit`, in order, until it breaks. Checks framing and order only. Use
+/// [`verify`](crate::verify()) to check that the entries are the signed ones.
+///
+/// # Errors
+/// When the journal cannot be read or an entry is damaged.
+pub fn show(
+    directory: &Path,
+    filter: &Filter,
+    mut visit: impl FnMut(&Entry<'_>) -> ControlFlow<()>,
+) -> Result<(), VerifyError> {
+    let mut entries = Entries::open(directory, &[])?;
+    while let Some(entry) = entries.next_entry()? {
+        if filter.admits(&entry) && visit(&entry).is_break() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Reads a log's entries and checks their framing and order. To check that they are the signed ones, use

@@ -19,7 +19,6 @@
 
 mod base;
 mod certificate;
-mod claimed;
 mod request;
 mod response;
 mod shape;
@@ -27,10 +26,9 @@ mod structured;
 
 pub(crate) use base::single_field;
 pub use certificate::{CertificateError, ResponseCertificate, ResponseStatement};
-pub use claimed::claimed_keyid;
 pub use request::{
-    Expected, RequestToSign, SignedRequest, Stamp, VerifiedHead, VerifiedRequest, request_keyid,
-    sign_request, signers_time, verify_head, verify_request,
+    Expected, RequestToSign, SignedRequest, Stamp, VerifiedHead, VerifiedRequest, claimed_keyid,
+    request_keyid, sign_request, signers_time, verify_head, verify_request,
 };
 pub use response::{
     CHECKPOINT, Credential, RequestBinding, ResponseError, ResponseParts, ResponseToSign,

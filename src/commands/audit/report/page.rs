@@ -11,7 +11,7 @@ use super::facts::{Facts, Kind, Rows, sum};
 use super::findings::Finding;
 use super::html::{Text, moment, table};
 use super::place::Place;
-use crate::version::VERSION;
+use crate::VERSION;
 
 /// `maud` cannot write `<meta/>`, which both HTML and XML accept.
 const META: PreEscaped<&str> = PreEscaped(
