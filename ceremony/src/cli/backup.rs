@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use base::files::{self, Privacy};
+use base::json::try_canonical;
 use base::{Error, Exit, Result};
 use cli_support::console::print_wrapped;
 use cli_support::socket::SocketArgs;
 use operator_protocol::operator::{BackupReply, Op};
-use quorum::canonical_json;
 use serde_json::Value;
 use state::backup::{Backup, BackupError, LONGEST_BACKUP};
 
@@ -28,7 +28,7 @@ pub fn make(socket: &SocketArgs, out: &Path) -> Result<Backup> {
 
     let reply: BackupReply = socket.call(Op::Backup {})?;
     let line =
-        |value: &Value| canonical_json(value).map_err(|error| Error::new(Exit::Failed, error));
+        |value: &Value| try_canonical(value).map_err(|error| Error::new(Exit::Failed, error));
     let bytes = Backup::join(&line(&reply.document)?, &line(&reply.trailer)?);
 
     let backup = Backup::parse(&bytes).map_err(|error| refused(out, error))?;

@@ -17,7 +17,6 @@ use sha2::{Digest, Sha256};
 
 use crate::chain::ManifestChain;
 use crate::ids::{AdminHash, AuthorityId, ShareIndex};
-use crate::json::canonical_json;
 use crate::manifest::Version1;
 use crate::name::{Name, Timestamp};
 use crate::set::{Holder, SetDescription, SetKind};
@@ -55,7 +54,7 @@ impl AdminRecord {
 
     /// SHA-256 over `dta admin record v1\n` and the canonical JSON.
     pub fn hash(&self) -> AdminHash {
-        let json = canonical_json(self).expect("a record has string keys and no floats");
+        let json = base::json::canonical(self);
         AdminHash::from_bytes(Sha256::digest(RECORD.frame(&json)).into())
     }
 
@@ -121,7 +120,7 @@ impl SignedAdminRecord {
 
     /// Canonical JSON.
     pub fn to_json(&self) -> Vec<u8> {
-        canonical_json(self).expect("a record has string keys and no floats")
+        base::json::canonical(self)
     }
 }
 
@@ -354,7 +353,7 @@ fn check_each(
 }
 
 fn confirmed_bytes(authority: &AuthorityId, set: &SetDescription) -> [u8; 32] {
-    let json = canonical_json(set).expect("a set has string keys and no floats");
+    let json = base::json::canonical(set);
     let digest = Sha256::new_with_prefix(authority.as_bytes()).chain_update(json);
     digest.finalize().into()
 }

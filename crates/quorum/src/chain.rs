@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::ids::{AuthorityId, Epoch, ManifestHash, SetId, ShareIndex};
-use crate::json::canonical_json;
 use crate::manifest::{Manifest, ManifestError, SignedManifest};
 use crate::name::Name;
 use crate::set::{SetDescription, SetKind};
@@ -60,7 +59,7 @@ impl ManifestChain {
 
     /// Canonical JSON, an array of signed manifests.
     pub fn to_json(&self) -> Vec<u8> {
-        canonical_json(self).expect("manifests have string keys and no floats")
+        base::json::canonical(self)
     }
 
     /// Adds the next manifest.

@@ -27,7 +27,6 @@ mod admin;
 mod chain;
 mod feldman;
 mod ids;
-mod json;
 mod manifest;
 mod name;
 mod pinning;
@@ -49,7 +48,6 @@ pub use ids::{
     AdminHash, AuthorityId, CheckValue, Epoch, IdError, ManifestHash, SetId, ShareIndex,
     ShareIndexError, Threshold, ThresholdError,
 };
-pub use json::canonical_json;
 pub use manifest::{
     HsmKey, Manifest, ManifestError, ManifestSignature, NodeAlgorithm, NodeKey, NodeSignature,
     NotAHolder, SignedManifest, Version1,

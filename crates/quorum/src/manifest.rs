@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::ids::{CheckValue, Epoch, ManifestHash, ShareIndex};
-use crate::json::canonical_json;
 use crate::name::{Name, Timestamp};
 use crate::set::{DomainSet, SetDescription, SetKind};
 use crate::signing::{HolderSignature, HolderSigningKey, Purpose, SignatureInvalid};
@@ -50,7 +49,7 @@ pub struct Manifest {
 impl Manifest {
     /// SHA-256 over `dta manifest v1\n` and the canonical JSON.
     pub fn hash(&self) -> ManifestHash {
-        let json = canonical_json(self).expect("a manifest has string keys and no floats");
+        let json = base::json::canonical(self);
         let digest = Sha256::digest(Purpose::MANIFEST.frame(&json));
         ManifestHash::from_bytes(digest.into())
     }
@@ -315,7 +314,7 @@ impl SignedManifest {
 
     /// Canonical JSON.
     pub fn to_json(&self) -> Vec<u8> {
-        canonical_json(self).expect("a manifest has string keys and no floats")
+        base::json::canonical(self)
     }
 }
 

@@ -14,7 +14,6 @@ use sha2::{Digest, Sha256};
 
 use crate::chain::ManifestChain;
 use crate::ids::{Epoch, SetId};
-use crate::json::canonical_json;
 use crate::manifest::Manifest;
 use crate::signing::Purpose;
 
@@ -43,7 +42,7 @@ impl Manifest {
         let unlock = members["unlock"].as_object_mut();
         unlock.expect("a set is an object").remove("set_id");
 
-        let json = canonical_json(&pinned).expect("it is JSON already");
+        let json = base::json::canonical(&pinned);
         let digest = Sha256::digest(SET_ID.frame(&json));
 
         let mut id = [0; 16];

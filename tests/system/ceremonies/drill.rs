@@ -496,7 +496,7 @@ fn with_synthetic_keys(world: &WithDomain, report: &str, keys: usize, signers: &
         commitment: Hex([0x5a; 48]),
     }));
     let passphrase = Passphrase::from_file(&world.dta.path("passphrase")).unwrap();
-    let longer = Longer(quorum::canonical_json(&signed.report).unwrap());
+    let longer = Longer(base::json::try_canonical(&signed.report).unwrap());
     for (signature, number) in signed.signatures.iter_mut().zip(signers) {
         let name = format!("{}-domain-{number}", world.dta.name);
         let path = key_path(&world.dta.path("domain"), &name.parse().unwrap());

@@ -4,9 +4,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use quorum::{
-    AdminChain, Collector, ManifestChain, Share, SignedAdminRecord, SignedManifest, canonical_json,
-};
+use quorum::{AdminChain, Collector, ManifestChain, Share, SignedAdminRecord, SignedManifest};
 use serde_json::Value;
 
 fn vector() -> Value {
@@ -68,7 +66,7 @@ fn any_two_shares_give_the_key_they_always_gave() {
 #[test]
 fn canonical_json_has_sorted_keys_and_no_spaces() {
     let value = serde_json::json!({"b": [1, true, "x"], "a": {"z": "ü", "y": 2}});
-    let text = String::from_utf8(canonical_json(&value).unwrap()).unwrap();
+    let text = String::from_utf8(base::json::try_canonical(&value).unwrap()).unwrap();
     assert_eq!(text, r#"{"a":{"y":2,"z":"ü"},"b":[1,true,"x"]}"#);
 }
 
@@ -91,7 +89,10 @@ fn admin_records_have_the_hashes_and_their_sets_the_so_pins_that_they_always_had
         let bytes = serde_json::to_vec(record).unwrap();
         let record = SignedAdminRecord::from_json(&bytes).unwrap();
         assert_eq!(record.record.hash().to_string(), hash.as_str().unwrap());
-        assert_eq!(record.to_json(), canonical_json(&record).unwrap());
+        assert_eq!(
+            record.to_json(),
+            base::json::try_canonical(&record).unwrap()
+        );
         chain.append(record).unwrap();
     }
     let hsm = vector["hsm"].as_str().unwrap();
