@@ -1,4 +1,5 @@
-//! Canonical JSON: the unique encoding of a document that is hashed or signed.
+//! Canonical JSON: the unique encoding of a document that is hashed or signed. Also serde for types that are written
+//! as strings.
 
 use serde::Serialize;
 
@@ -18,6 +19,26 @@ pub fn try_canonical<T: Serialize + ?Sized>(document: &T) -> Result<Vec<u8>, ser
 /// [`try_canonical`] for this project's own types, which always serialise.
 pub fn canonical<T: Serialize + ?Sized>(document: &T) -> Vec<u8> {
     try_canonical(document).expect("our documents have string keys")
+}
+
+/// Implements serde through `Display` and `FromStr`.
+#[macro_export]
+macro_rules! string_serde {
+    ($name:ident) => {
+        impl serde::Serialize for $name {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(self)
+            }
+        }
+
+        impl<'de> serde::Deserialize<'de> for $name {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                <String as serde::Deserialize>::deserialize(deserializer)?
+                    .parse()
+                    .map_err(serde::de::Error::custom)
+            }
+        }
+    };
 }
 
 #[cfg(test)]

@@ -6,12 +6,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
-
 /// The name of a holder, an authority, a token or a key: 1 to 64 bytes of letters, digits, ASCII
 /// punctuation and single inner spaces.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Name(String);
 
 impl Name {
@@ -45,19 +42,7 @@ impl FromStr for Name {
     }
 }
 
-impl TryFrom<String> for Name {
-    type Error = NameError;
-
-    fn try_from(text: String) -> Result<Self, NameError> {
-        text.parse()
-    }
-}
-
-impl From<Name> for String {
-    fn from(name: Name) -> String {
-        name.0
-    }
-}
+base::string_serde!(Name);
 
 impl AsRef<str> for Name {
     fn as_ref(&self) -> &str {
@@ -94,8 +79,7 @@ pub enum NameError {
 
 /// A holder's age recipient (`age1...`, native or from a plugin). The holder's shares are encrypted to it. This type
 /// checks only the format; `ceremony` checks that encryption works.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Recipient(String);
 
 impl Recipient {
@@ -125,19 +109,7 @@ impl FromStr for Recipient {
     }
 }
 
-impl TryFrom<String> for Recipient {
-    type Error = RecipientError;
-
-    fn try_from(text: String) -> Result<Self, RecipientError> {
-        text.parse()
-    }
-}
-
-impl From<Recipient> for String {
-    fn from(recipient: Recipient) -> String {
-        recipient.0
-    }
-}
+base::string_serde!(Recipient);
 
 impl fmt::Display for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -153,8 +125,7 @@ impl fmt::Display for Recipient {
 pub struct RecipientError;
 
 /// A moment in UTC to the second, written `2026-11-20T18:48:00Z` (RFC 3339), years 1970 to 9999.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Timestamp(u64);
 
 const SECONDS_A_DAY: u64 = 86_400;
@@ -212,19 +183,7 @@ impl FromStr for Timestamp {
     }
 }
 
-impl TryFrom<String> for Timestamp {
-    type Error = TimestampError;
-
-    fn try_from(text: String) -> Result<Self, TimestampError> {
-        text.parse()
-    }
-}
-
-impl From<Timestamp> for String {
-    fn from(time: Timestamp) -> String {
-        time.to_string()
-    }
-}
+base::string_serde!(Timestamp);
 
 /// Text that is not a valid [`Timestamp`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

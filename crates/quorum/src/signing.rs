@@ -95,8 +95,7 @@ impl fmt::Debug for HolderSigningKey {
 }
 
 /// A holder's public key: 32 bytes, canonical and of large order. Hex in text and JSON.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HolderKey([u8; 32]);
 
 impl HolderKey {
@@ -140,19 +139,7 @@ impl FromStr for HolderKey {
     }
 }
 
-impl TryFrom<String> for HolderKey {
-    type Error = HolderKeyError;
-
-    fn try_from(text: String) -> Result<Self, HolderKeyError> {
-        text.parse()
-    }
-}
-
-impl From<HolderKey> for String {
-    fn from(key: HolderKey) -> String {
-        key.to_string()
-    }
-}
+base::string_serde!(HolderKey);
 
 impl fmt::Display for HolderKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

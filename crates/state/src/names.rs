@@ -5,11 +5,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
-
 /// A customer's name: 1 to 64 of `a-z`, `0-9` and `-`, not beginning or ending with `-`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CustomerId(String);
 
 impl CustomerId {
@@ -36,19 +33,7 @@ impl FromStr for CustomerId {
     }
 }
 
-impl TryFrom<String> for CustomerId {
-    type Error = CustomerIdError;
-
-    fn try_from(text: String) -> Result<Self, CustomerIdError> {
-        text.parse()
-    }
-}
-
-impl From<CustomerId> for String {
-    fn from(id: CustomerId) -> String {
-        id.0
-    }
-}
+base::string_serde!(CustomerId);
 
 impl fmt::Display for CustomerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -65,8 +50,7 @@ pub struct CustomerIdError;
 
 /// A signing key's id, unique across all customers. It is the first 22 characters of the base64url SHA-256 of the key's
 /// SubjectPublicKeyInfo, as `wire` computes it.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct KeyId(String);
 
 impl KeyId {
@@ -88,19 +72,7 @@ impl FromStr for KeyId {
     }
 }
 
-impl TryFrom<String> for KeyId {
-    type Error = KeyIdError;
-
-    fn try_from(text: String) -> Result<Self, KeyIdError> {
-        text.parse()
-    }
-}
-
-impl From<KeyId> for String {
-    fn from(id: KeyId) -> String {
-        id.0
-    }
-}
+base::string_serde!(KeyId);
 
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -114,8 +86,7 @@ impl fmt::Display for KeyId {
 pub struct KeyIdError;
 
 /// The version of a master key, `k1`, `k2` and so on.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct KeyVersion(u32);
 
 impl KeyVersion {
@@ -150,19 +121,7 @@ impl FromStr for KeyVersion {
     }
 }
 
-impl TryFrom<String> for KeyVersion {
-    type Error = KeyVersionError;
-
-    fn try_from(text: String) -> Result<Self, KeyVersionError> {
-        text.parse()
-    }
-}
-
-impl From<KeyVersion> for String {
-    fn from(version: KeyVersion) -> String {
-        version.to_string()
-    }
-}
+base::string_serde!(KeyVersion);
 
 impl fmt::Display for KeyVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -20,11 +20,11 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use zeroize::Zeroizing;
 
 use crate::api::FieldError;
-use crate::api::fields::{decode_hex, fixed_hex, string_serde};
+use crate::api::fields::{decode_hex, fixed_hex};
 use crate::api::shares::{from_json, to_secret_json};
 use crate::keys::{KeyError, SigningKey, VerifyingKey};
 use crate::problem::Problem;

@@ -14,11 +14,11 @@ use std::fmt;
 use std::str::FromStr;
 
 use base::hpke::{self, PrivateKey};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-use crate::api::fields::{decode_hex, fixed_hex, from_digits, string_serde, to_digits};
+use crate::api::fields::{decode_hex, fixed_hex, from_digits, to_digits};
 use crate::api::shares::{from_json, to_json};
 use crate::api::{AuthorityIdHex, FieldError, RecipientHex};
 use crate::problem::{Problem, ProblemType};
@@ -144,7 +144,7 @@ impl fmt::Debug for CiphertextHex {
     }
 }
 
-string_serde!(CiphertextHex);
+base::string_serde!(CiphertextHex);
 
 /// The length of the tag of ChaCha20-Poly1305, in bytes.
 const TAG: usize = 16;

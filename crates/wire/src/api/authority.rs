@@ -3,11 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::fields::{
-    AuthorityIdHex, CommitmentHex, FieldError, KeyVersion, Suite, named, quote, string_serde,
-};
+use super::fields::{AuthorityIdHex, CommitmentHex, FieldError, KeyVersion, Suite, named, quote};
 use super::shares::{from_json, to_json};
 use crate::keys::VerifyingKey;
 use crate::signature::ResponseCertificate;

@@ -77,26 +77,7 @@ macro_rules! fixed_hex {
             }
         }
 
-        string_serde!($name);
-    };
-}
-
-/// Implements serde through `Display` and `FromStr`.
-macro_rules! string_serde {
-    ($name:ident) => {
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_str(self)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                String::deserialize(deserializer)?
-                    .parse()
-                    .map_err(serde::de::Error::custom)
-            }
-        }
+        base::string_serde!($name);
     };
 }
 
@@ -171,7 +152,7 @@ impl fmt::Display for KeyVersion {
     }
 }
 
-string_serde!(KeyVersion);
+base::string_serde!(KeyVersion);
 
 /// A day in UTC: `YYYY-MM-DD` on the wire, days since 1970-01-01 in the mathematics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -254,7 +235,7 @@ impl fmt::Display for PermitDate {
     }
 }
 
-string_serde!(PermitDate);
+base::string_serde!(PermitDate);
 
 /// Implements a small enum of names: `as_str`, `FromStr`, `Display`, serde.
 macro_rules! named {
@@ -291,10 +272,10 @@ macro_rules! named {
             }
         }
 
-        string_serde!($name);
+        base::string_serde!($name);
     };
 }
-pub(crate) use {fixed_hex, named, string_serde};
+pub(crate) use {fixed_hex, named};
 
 named!(
     /// `encoding`: the format of the points in a reply.
@@ -415,7 +396,7 @@ impl fmt::Debug for ProofHex {
     }
 }
 
-string_serde!(ProofHex);
+base::string_serde!(ProofHex);
 
 /// Decodes hex into `bytes`. The length must match exactly.
 pub(crate) fn decode_hex(text: &str, bytes: &mut [u8]) -> Result<(), String> {

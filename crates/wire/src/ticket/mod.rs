@@ -28,13 +28,13 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 pub use verify::{
     VerifiedTicket, carried_ticket, claimed_ticket_keyid, read_audience, verify_ticket,
 };
 
-use crate::api::fields::{named, quote, string_serde};
+use crate::api::fields::{named, quote};
 use crate::api::{AuthorityIdHex, IdentityHex, PermitDate, RecipientHex};
 use crate::keys::{Algorithm, KeyError, SigningKey};
 use crate::signature::Nonce;
@@ -197,7 +197,7 @@ impl fmt::Debug for Thumbprint {
     }
 }
 
-string_serde!(Thumbprint);
+base::string_serde!(Thumbprint);
 
 /// SHA-256 over a ticket and the request body. It identifies the one request that uses up the ticket. The reply's seal
 /// and signature are bound to it.
